@@ -57,7 +57,7 @@ tls_pass() { # tls_pass NAME write|read: on a new mount, which has nothing cache
 		for (figure in cpu) printf "%s_%s %.3f s/GiB\n", name, figure, cpu[figure]
 		printf "%s_speed %.0f MB/s\n", name, mib * 1048576 / us
 	}' "$T/threads" - >>"$OUT/tls.txt"
-	[ "$(tls_leader)" = "$leader" ] || problem "tls: the leader changed during the $2"
+	[ "$(tls_leader)" = "$leader" ] || say "  $1: the leader changed during the $2, so its figures are too low"
 	tls_unmount
 }
 

@@ -37,7 +37,7 @@ static void leave_owner(struct net_conn *c)
 static void close_stream(struct net_conn *c)
 {
 	if (c->tunnel)
-		(void)tunnel_flush(c->tunnel);
+		tunnel_drain(c->tunnel);
 	stream_close(c->stream);
 }
 
@@ -105,6 +105,8 @@ static void conn_on_down(void *ctx, int err)
 		return;
 	}
 	CHECK(c->state == CONN_OPEN);
+	if (c->tunnel)
+		tunnel_drain(c->tunnel);
 	o->broken(o, c);
 	deliver_close(c, err);
 }
@@ -198,17 +200,19 @@ static long take_frames(void *ctx, struct slice in, size_t *want)
 }
 
 /* Records count too: a stranger can send some that hold no frame. */
-static int take_records(struct net_conn *c, struct slice in)
+static long take_records(struct net_conn *c, struct slice in, size_t *want)
 {
 	uint64_t start = c->is_stranger ? conn_now(c) : 0;
-	int err = tunnel_receive(c->tunnel, in, take_frames, c);
+	long taken = tunnel_receive(c->tunnel, in, want, take_frames, c);
 
 	if (start && !c->was_admitted)
 		lobby_charge(&c->hub->lobby, &c->guest, conn_now(c) - start);
-	c->tls_bytes += in.len;
-	if (!err && c->is_stranger && c->tls_bytes > NET_STRANGER_BYTES)
+	if (taken < 0)
+		return taken;
+	c->tls_bytes += (size_t)taken;
+	if (c->is_stranger && c->tls_bytes > NET_STRANGER_BYTES)
 		conn__refuse(c, NET_REFUSED_SIZE);
-	return err;
+	return taken;
 }
 
 static void note_read(struct net_conn *c, bool partial)
@@ -232,20 +236,20 @@ static long conn_on_bytes(void *ctx, struct slice in, size_t *want)
 	struct net_conn *c = ctx;
 	size_t greeting = c->state == CONN_CONNECTING ? conn__greet_bytes(c, in) : 0;
 	size_t before = c->frame_bytes;
-	int err;
+	long taken;
 
 	if (c->state != CONN_OPEN)
 		return (long)greeting;
 	if (!c->tunnel) {
-		long taken = take_frames(c, in, want);
-
+		taken = take_frames(c, in, want);
 		note_read(c, taken < (long)in.len);
 		return taken;
 	}
-	err = take_records(c, slice_of(in.p + greeting, in.len - greeting));
-	note_read(c, c->tunnel->in.buf.len > c->tunnel->in.off ||
-			     (in.len > greeting && c->frame_bytes == before));
-	return err ? err : (long)in.len;
+	taken = take_records(c, slice_of(in.p + greeting, in.len - greeting), want);
+	if (!c->tunnel->paused) /* a wait for a worker says nothing about the link */
+		note_read(c, c->tunnel->in.buf.len > c->tunnel->in.off ||
+				     (in.len > greeting && c->frame_bytes == before));
+	return taken < 0 ? taken : (long)greeting + taken;
 }
 
 static const struct stream_ops stream_ops = {
@@ -356,7 +360,7 @@ size_t net_conn_unsent(const struct net_conn *c)
 {
 	if (c->state != CONN_OPEN)
 		return 0;
-	return stream_queued(c->stream) + (c->tunnel ? c->tunnel->out.len : 0);
+	return stream_queued(c->stream) + tunnel_queued(c->tunnel);
 }
 
 uint64_t net_conn_sent(const struct net_conn *c)
@@ -366,7 +370,7 @@ uint64_t net_conn_sent(const struct net_conn *c)
 
 uint64_t net_conn_delivered(const struct net_conn *c)
 {
-	size_t left = stream_unacknowledged(c->stream) + (c->tunnel ? c->tunnel->out.len : 0);
+	size_t left = stream_unacknowledged(c->stream) + tunnel_queued(c->tunnel);
 
 	return c->sent - u64_min(c->sent, left);
 }
@@ -408,6 +412,39 @@ static int send_large(struct net_conn *c, const struct net_frame *f, const struc
 	return 0;
 }
 
+void net_lend(struct loop *l, struct counted *memory)
+{
+	hub_of(l)->lent = memory;
+}
+
+/* A part that fills less than half of its memory would keep too much alive. */
+static bool is_worth_keeping(const struct hub *h, struct slice part)
+{
+	const struct buf *b = h->offload && h->lent ? &h->lent->buf : NULL;
+
+	return b && part.len >= u64_max(OFFLOAD_BYTES_MIN, b->cap / 2) && part.len <= b->len &&
+	       (uintptr_t)part.p - (uintptr_t)b->data <= b->len - part.len;
+}
+
+static int send_lent(struct net_conn *c, const struct net_frame *f, const struct slice *parts,
+		     unsigned n, size_t body_len)
+{
+	uint8_t *at;
+	int err = tunnel_reserve(c->tunnel, FRAME_HEADER_SIZE + body_len - parts[n - 1].len, &at);
+
+	if (err)
+		return err;
+	frame_put_header(at, f, parts, n, body_len);
+	at += FRAME_HEADER_SIZE;
+	for (unsigned i = 0; i < n - 1; i++)
+		if (parts[i].len)
+			at = mempcpy(at, parts[i].p, parts[i].len);
+	tunnel_attach(c->tunnel, parts[n - 1], c->hub->lent);
+	c->sent += FRAME_HEADER_SIZE + body_len;
+	net_stat_add(NET_STAT_FRAMES_OUT, 1);
+	return 0;
+}
+
 int net_send(struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
 	     const struct slice *parts, unsigned n)
 {
@@ -428,6 +465,8 @@ int net_send(struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
 		return ERR_BUSY;
 	if (size > HUB_BUF_SIZE && !c->tunnel && n < STREAM_PARTS_MAX)
 		return send_large(c, &f, parts, n, body_len);
+	if (c->tunnel && n > 0 && is_worth_keeping(c->hub, parts[n - 1]))
+		return send_lent(c, &f, parts, n, body_len);
 	err = c->tunnel ? tunnel_reserve(c->tunnel, size, &at) : stream_reserve(c->stream, size, &at);
 	if (err)
 		return err;

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "net/offload.h"
 
 /* Flushing can close connections, whose handlers can send elsewhere: until the queue is empty. */
 static void hub_flush(struct loop_ext *x)
@@ -28,6 +29,7 @@ static void hub_release(struct loop_ext *x)
 	struct hub *h = container_of(x, struct hub, ext);
 
 	CHECK(TAILQ_EMPTY(&h->dirty));
+	offload_free(h->offload);
 	while (h->small_count)
 		buf_release(&h->small[--h->small_count]);
 	while (h->large_count)

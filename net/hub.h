@@ -30,6 +30,8 @@ struct hub {
 	unsigned small_count, large_count;
 	struct inbox *offered; /* whose bytes a handler is taking; or NULL */
 	struct lobby lobby;
+	struct offload *offload; /* NULL: the loop has no workers */
+	struct counted *lent;	 /* see net_lend(); or NULL */
 	uint64_t congested_until_ns;
 	uint64_t backlog_until_ns; /* see net_has_backlog() */
 };

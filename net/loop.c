@@ -286,7 +286,7 @@ static void close_own(uv_handle_t *h, void *arg)
 
 	if (is_own(l, h))
 		uv_close(h, NULL);
-	else
+	else if (!uv_is_closing(h))
 		log_error("loop freed with an open %s on it", uv_handle_type_name(h->type));
 }
 

@@ -1,5 +1,6 @@
 #include "net/stream.h"
 
+#include <errno.h>
 #include <linux/sockios.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -13,7 +14,9 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "net/buf_queue.h"
 #include "net/net_stats.h"
+#include "net/offload.h"
 #include "net/send_window.h"
 
 #define USER_TIMEOUT_MS                                                                            \
@@ -24,6 +27,8 @@
 
 #define BACKLOG_NS	(250 * NS_PER_MS) /* bytes that wait so long for the window are a backlog, */
 #define BACKLOG_KEEP_NS (3 * NS_PER_S)	  /* which outlasts the pause between two messages */
+
+#define PROBE_BYTES 16384u /* uv writes them to a full socket, and so tells when it has room again */
 
 union handle {
 	uv_handle_t any;
@@ -45,10 +50,16 @@ struct stream {
 	struct buf out;	      /* gathers until the flush */
 	struct buf writing;   /* what a flush could not write at once */
 	size_t writing_off;   /* its first byte not known as written */
-	size_t writing_end;   /* the bytes up to here are in uv's hands */
-	struct hub_item item; /* queued while out has bytes to flush */
+	size_t writing_end;   /* the bytes up to here are in the hands of uv or a worker */
+	struct hub_item item; /* queued while given or out has bytes to flush */
 	uv_write_t write_req; /* of writing */
 	uv_connect_t connect_req;
+
+	struct buf_queue given; /* leaves after `writing`, and before `out` */
+	struct offload_job job; /* one write; it has no functions before stream_give() */
+	int job_fd;
+	ssize_t job_result; /* bytes written, or a status */
+	bool was_full;	    /* the socket did not take all of the last job */
 
 	bool has_window;
 	struct send_window window;
@@ -82,6 +93,8 @@ static void on_closed(uv_handle_t *h)
 	inbox_release(&s->in, s->hub);
 	hub_buf_put(s->hub, &s->out, s->in.secret);
 	hub_buf_put(s->hub, &s->writing, s->in.secret);
+	while (buf_queue_pop(&s->given, &s->writing, NULL))
+		hub_buf_put(s->hub, &s->writing, s->in.secret);
 	if (s->ops)
 		s->ops->on_gone(s->ctx);
 	mem_free(s);
@@ -91,6 +104,8 @@ static void begin_close(struct stream *s)
 {
 	CHECK(!s->closing);
 	s->closing = true;
+	if (s->job.active) /* the descriptor's number may soon be another file's */
+		offload_finish(s->hub->offload, &s->job);
 	hub_unqueue(s->hub, &s->item);
 	env_timer_cancel(loop_env(s->hub->loop), &s->retry);
 	uv_close(&s->uv.any, on_closed);
@@ -104,14 +119,30 @@ void stream_break(struct stream *s, int err)
 	s->ops->on_down(s->ctx, err);
 }
 
+static bool write_at_once(struct stream *s, const struct buf *from)
+{
+	uv_buf_t b = uv_buf_init((char *)from->data, (unsigned)from->len);
+
+	return b.len == 0 || uv_try_write(&s->uv.stream, &b, 1) == (int)b.len;
+}
+
 void stream_close(struct stream *s)
 {
-	uv_buf_t b = uv_buf_init((char *)s->out.data, (unsigned)s->out.len);
+	struct buf next = BUF_INIT;
+	bool has_no_gap;
 
 	if (s->closing)
 		return;
-	if (b.len && s->writing_end == s->writing.len && uv_is_writable(&s->uv.stream))
-		(void)uv_try_write(&s->uv.stream, &b, 1);
+	has_no_gap = s->writing_end == s->writing.len && uv_is_writable(&s->uv.stream);
+	if (s->job.active) {
+		offload_finish(s->hub->offload, &s->job);
+		has_no_gap &= s->job_result == (ssize_t)(s->writing_end - s->writing_off);
+	}
+	while (has_no_gap && buf_queue_pop(&s->given, &next, NULL))
+		has_no_gap = write_at_once(s, &next);
+	buf_release(&next);
+	if (has_no_gap)
+		(void)write_at_once(s, &s->out);
 	begin_close(s);
 }
 
@@ -167,7 +198,7 @@ void stream_resume(struct stream *s)
 
 size_t stream_queued(const struct stream *s)
 {
-	return s->out.len + s->writing.len - s->writing_off;
+	return s->out.len + s->given.bytes + s->writing.len - s->writing_off;
 }
 
 size_t stream_unacknowledged(const struct stream *s)
@@ -176,7 +207,9 @@ size_t stream_unacknowledged(const struct stream *s)
 
 	if (!s->is_unix) /* a Unix socket delivers what it takes */
 		(void)ioctl(stream_fd(s), SIOCOUTQ, &held);
-	return s->out.len + s->writing.len - s->writing_end +
+	if (s->job.active)
+		return stream_queued(s) + (size_t)held;
+	return s->out.len + s->given.bytes + s->writing.len - s->writing_end +
 	       uv_stream_get_write_queue_size(&s->uv.stream) + (size_t)held;
 }
 
@@ -207,13 +240,16 @@ static size_t admitted(struct stream *s, size_t bytes)
 
 static void on_written(uv_write_t *req, int status);
 
-/* Gives uv as much of `writing` as the window admits. What is sent meanwhile gathers. */
+/* Gives uv or a worker as much of `writing` as the window admits. What is sent meanwhile gathers. */
 static void write_rest(struct stream *s)
 {
 	size_t len = admitted(s, s->writing.len - s->writing_off);
-	uv_buf_t b = uv_buf_init((char *)s->writing.data + s->writing_off, (unsigned)len);
+	uv_buf_t b;
 	int status;
 
+	if (s->was_full)
+		len = u64_min(len, PROBE_BYTES);
+	s->was_full = false;
 	s->writing_end = s->writing_off + len;
 	if (len == 0) {
 		if (s->window.sampled_ns - s->window.full_ns >= BACKLOG_NS)
@@ -222,6 +258,11 @@ static void write_rest(struct stream *s)
 		return;
 	}
 	s->window.held += len;
+	if (s->job.run && len >= OFFLOAD_BYTES_MIN) {
+		offload_start(s->hub->offload, &s->job);
+		return;
+	}
+	b = uv_buf_init((char *)s->writing.data + s->writing_off, (unsigned)len);
 	status = uv_write(&s->write_req, &s->uv.stream, &b, 1, on_written);
 	if (status < 0)
 		stream_break(s, err_of_status(status));
@@ -238,10 +279,8 @@ void stream_use_send_window(struct stream *s)
 	s->retry.fire = on_retry;
 }
 
-static void on_written(uv_write_t *req, int status)
+static void end_write(struct stream *s, int status)
 {
-	struct stream *s = req->handle->data;
-
 	if (s->closing)
 		return;
 	if (status < 0) {
@@ -256,7 +295,52 @@ static void on_written(uv_write_t *req, int status)
 	}
 	hub_buf_put(s->hub, &s->writing, s->in.secret);
 	s->writing_off = s->writing_end = 0;
-	if (s->out.len)
+	if (stream_queued(s))
+		hub_queue(s->hub, &s->item);
+}
+
+static void on_written(uv_write_t *req, int status)
+{
+	end_write(req->handle->data, status);
+}
+
+static void run_write(struct offload_job *j)
+{
+	struct stream *s = container_of(j, struct stream, job);
+
+	s->job_result = send(s->job_fd, s->writing.data + s->writing_off,
+			     s->writing_end - s->writing_off, MSG_DONTWAIT | MSG_NOSIGNAL);
+	if (s->job_result < 0)
+		s->job_result = errno == EAGAIN || errno == EINTR || errno == ENOBUFS ? 0 : -errno;
+}
+
+static void on_job_done(struct offload_job *j)
+{
+	struct stream *s = container_of(j, struct stream, job);
+	size_t unwritten;
+
+	if (s->job_result < 0) {
+		end_write(s, (int)s->job_result);
+		return;
+	}
+	unwritten = s->writing_end - s->writing_off - (size_t)s->job_result;
+	s->was_full = unwritten > 0;
+	s->writing_end -= unwritten;
+	s->window.held -= unwritten;
+	end_write(s, 0);
+}
+
+void stream_give(struct stream *s, struct buf *b)
+{
+	if (s->closing || b->len == 0)
+		return;
+	if (!s->job.run) {
+		s->job = (struct offload_job){.run = run_write, .done = on_job_done};
+		s->job_fd = stream_fd(s);
+	}
+	buf_queue_push(&s->given, &s->out, NULL);
+	buf_queue_push(&s->given, b, NULL);
+	if (!s->writing.len)
 		hub_queue(s->hub, &s->item);
 }
 
@@ -287,7 +371,7 @@ void stream_write(struct stream *s, const struct slice *parts, unsigned n)
 	size_t left;
 	int written;
 
-	CHECK(!s->closing && n <= STREAM_PARTS_MAX);
+	CHECK(!s->closing && !s->job.run && n <= STREAM_PARTS_MAX);
 	for (unsigned i = 0; i < n; i++)
 		bufs[i + 1] = uv_buf_init((char *)parts[i].p, (unsigned)parts[i].len);
 	/* Only the flush wipes what it has written. */
@@ -314,7 +398,11 @@ static void flush(struct hub_item *i)
 	uv_buf_t b = uv_buf_init((char *)s->out.data, (unsigned)s->out.len);
 	int n;
 
-	CHECK(!s->closing && s->out.len && !s->writing.len);
+	CHECK(!s->closing && stream_queued(s) && !s->writing.len);
+	if (buf_queue_pop(&s->given, &s->writing, NULL)) {
+		write_rest(s);
+		return;
+	}
 	n = try_write(s, &b, 1);
 	if (n < 0) {
 		stream_break(s, err_of_status(n));

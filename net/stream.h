@@ -57,6 +57,10 @@ int stream_make_room(struct stream *s, size_t size); /* for several of those cal
 #define STREAM_PARTS_MAX 8u
 void stream_write(struct stream *s, const struct slice *parts, unsigned n);
 
+/* Takes the memory of @b, whose bytes leave behind those that wait. From now on, the hub's workers
+ * make the large writes, and stream_write() is forbidden. A closed stream leaves @b alone. */
+void stream_give(struct stream *s, struct buf *b);
+
 /* Writes what it can without waiting, and closes. on_gone follows, from the loop. */
 void stream_close(struct stream *s);
 void stream_break(struct stream *s, int err); /* closes, and calls on_down; no-op when closed */

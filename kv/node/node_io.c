@@ -7,6 +7,7 @@
 #include "base/u64.h"
 #include "kv/node/status/node_calls.h"
 #include "kv/node/node_internal.h"
+#include "net/offload.h"
 
 #define TXN_HEAD_BYTES 256u /* of a message: they name its transaction and its first key */
 
@@ -100,7 +101,9 @@ static void io_send(void *ctx, const struct paxos_message *m)
 	failpoints_of(m);
 	p->was_acked |= kv__acknowledges(m);
 	parts[0] = buf_slice(&n->scratch);
+	net_lend(n->loop, m->count > 0 ? m->entries[m->count - 1]->memory : NULL);
 	(void)net_peer_send(p->net, KV_PAXOS, parts, 2);
+	net_lend(n->loop, NULL);
 }
 
 uint32_t kv__leader_of(struct kv_node *n, uint32_t group)

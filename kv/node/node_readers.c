@@ -1,9 +1,11 @@
 /* The threads that wait for the disk, so that a cold read holds up no entry. They read cells into
  * replies, and warm the caches for reads whose probe has missed. They start when first needed. */
+#include "base/counted.h"
 #include "base/u64.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_gaps.h"
 #include "kv/replica/apply_warm.h"
+#include "net/offload.h"
 
 #define CELL_READERS 4u /* while the disk is fast, more would only compete for processors */
 
@@ -23,11 +25,17 @@ static void filled(struct kv_work *w)
 	struct kv_gaps *x = container_of(w, struct kv_gaps, work);
 	struct node_group *g = kv_replica_user(x->owner);
 	struct kv_time t = kv__now(g->node);
+	struct buf reply = x->reply;
+	struct counted *memory = counted_adopt(&reply); /* x->reply only borrows it now */
 
 	if (!g->node->closed) {
+		net_lend(g->node->loop, memory);
 		kv_replica_filled(x->owner, x, &t);
+		net_lend(g->node->loop, NULL);
 		kv__touch(g);
 	}
+	buf_init(&x->reply);
+	counted_unref(memory);
 	kv_gaps_free(x);
 }
 

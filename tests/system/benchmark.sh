@@ -36,6 +36,11 @@ test_claims_and_far_have_their_figures() {
 	awk '$1 == "strict_tar_x" && $2 >= 0.3' "$T/out/far.txt" | grep .
 	left_nothing
 }
+test_tls_has_its_rows_for_both_binaries() {
+	TLS_MIB=8 ACCESS_SECONDS=0.1 OTHER_PAXFS=$PAXFS bench tls
+	[ "$(grep -cE "leader's busiest thread.* \| [0-9.]+ \| [0-9.]+ \(" "$T/out/tls.md")" = 2 ]
+	left_nothing
+}
 test_size_runs_each_step_and_finds_a_wrong_byte() {
 	case $(df --output=fstype "$T") in
 	*ext4 | *xfs) ;;

@@ -29,6 +29,24 @@ test_names() {
 	exits 2 'one --machine' px node --machine 'two words'
 	clear_away
 }
+test_a_server_with_two_nodes_fails() {
+	local n
+	for n in 1 2 3 4 5 6; do serve $n --id $n --machine "server$((n % 3))"; done
+	for n in 1 2 3 4 5 6; do at $n; done | paste -sd, >"$T/data/endpoints"
+	endpoints
+	store_create --groups 6
+	soon apart
+	soon holds groups '[.groups[].leader] | unique == [1, 2, 3, 4, 5, 6]'
+	for n in $(seq 12); do px put "dir$n/key" "$n"; done
+	node_kill 1
+	node_kill 4
+	soon holds groups 'all(.groups[]; .leader | IN(2, 3, 5, 6))'
+	for n in $(seq 12); do
+		[ "$(px get "dir$n/key")" = "$n" ]
+		px put "dir$n/key" again
+	done
+	clear_away
+}
 test_programs_of_level_4_read_names_and_space() {
 	need_releases
 	PAXFS=$LEVEL4 found 3 1

@@ -33,7 +33,7 @@ $(BUILD)/paxfs: $(if $(findstring thread,$(SAN)),$(BUILD)/tests/system/programs/
 
 .PHONY: tsan-mounts
 tsan-mounts: tsan-build helpers ## Real nodes and mounts with ThreadSanitizer (as root)
-	@BUILD=$(BUILD) PAXFS=$(abspath $(BUILD))-tsan/paxfs $(TSAN_RUN) tests/system/run.sh threads
+	@BUILD=$(BUILD) PAXFS=$(abspath $(BUILD))-tsan/paxfs $(TSAN_RUN) tests/system/run.sh threads bulk
 
 .PHONY: huge
 huge: all helpers ## A million entries, 100,000 directories, 20 GiB (HUGE_NODES=1; ENTRIES=n ...: see huge.sh)

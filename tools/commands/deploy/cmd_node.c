@@ -21,6 +21,7 @@
 #include "kv/roster/roster.h"
 #include "mount/mount.h"
 #include "net/net.h"
+#include "net/offload.h"
 #include "observe/console/console.h"
 #include "observe/exporter.h"
 #include "observe/recording/board.h"
@@ -330,6 +331,8 @@ static int start(struct node_run *r)
 	int err = loop_new(&r->loop, &m);
 
 	raise_file_limit();
+	if (!err)
+		err = net_use_workers(r->loop);
 	if (!err)
 		err = exporter_new(r->loop, r->args.metrics, &r->exporter, &m);
 	if (!err) {

@@ -130,10 +130,12 @@ test_a_lone_host_needs_no_port() {
 		! grep n2:7400 /etc/paxfs/keys/*.pin'
 }
 
-comes_back() { # comes_back MACHINE DIR UNIT
-	local pid
-	pid=$(on "$1" "pgrep -nf '^[^ ]*paxfs .* $2( |\$)'")
-	on "$1" "exec 5>>$2/open; kill -KILL $pid
+comes_back() { # comes_back MACHINE DIR UNIT: an open file survives upgrades and two crashes; the third one aborts
+	on "$1" "crash() { kill -KILL \$(paxfs mount --upgrade --if-changed -o json $2 | grep -oP 'server_pid.:\K\d+'); }
+		exec 5>>$2/open
+		paxfs mount --upgrade $2
+		for _ in 1 2; do crash; ls $2/bash; echo >&5; done
+		crash
 		while echo >&5; do :; done
 		until [ -e $2/bash ]; do touch $2/stray || true; done 2>/dev/null
 		! echo >&5"
@@ -221,11 +223,16 @@ test_a_new_disk() {
 	is_whole
 }
 test_an_upgrade() {
+	local before
 	dpkg-deb -R "$DEB" "$T/next"
 	sed -i 's/^Version: .*/&+next/' "$T/next/DEBIAN/control"
 	sed -i 's/^Description=.*/& next/' "$T"/next/usr/lib/systemd/system/*.service
 	for m in n2 web; do dpkg-deb -Znone -b "$T/next" "$T/$m/fs/root/paxfs_next.deb"; done
+	before=$(on web pgrep paxfs)
+	[ "$(on web 'systemctl reload paxfs-mount@srv; pgrep paxfs')" = "$before" ]
 	follow 'Upgrade the package'
+	on web 'readlink /proc/$(pgrep -nP $(systemctl show -P MainPID paxfs-mount@srv))/exe' | grep -x /usr/bin/paxfs
+	on web 'readlink /proc/$(systemctl show -P MainPID paxfs-mount@srv)/exe' | grep deleted
 	on n2 systemctl show -P Description paxfs-node@7400 | grep next
 	on n2 'readlink /proc/$(systemctl show -P MainPID paxfs-node@7400)/exe' | grep -x /usr/bin/paxfs
 	on n2 'readlink /proc/$(systemctl show -P MainPID paxfs-mount@srv)/exe' | grep deleted
@@ -283,14 +290,17 @@ test_automount() {
 	install /dev/stdin "$fs/play" <<-'END'
 		#!/bin/bash -ex
 		trap 'sync; systemctl -ff poweroff' EXIT
-		unmounted() { while pgrep 'mount|restart' || systemctl is-active mnt.mount; do sleep 0.2; done; }
+		unmounted() { while pgrep 'mount|anchor' || systemctl is-active mnt.mount; do sleep 0.2; done; }
 		mount -t tmpfs disk /srv
 		mkfifo /run/ready
 		paxfs node --id 1 --bootstrap 1 --listen 127.0.0.1 --data /srv/data --ready-fd 9 9>/run/ready &
 		read -r </run/ready
 		systemctl start mnt.automount
 		echo hello >/mnt/file
-		kill -KILL "$(pgrep -P "$(pgrep -x paxfs-restarter)")"
+		crash() { kill -KILL "$(pgrep -nxP "$(pgrep -x paxfs-anchor)" mount.paxfs)"; }
+		paxfs mount --upgrade /mnt
+		for _ in 1 2; do crash && grep hello /mnt/file; done
+		crash
 		unmounted
 		grep hello /mnt/file
 		systemctl stop mnt.mount

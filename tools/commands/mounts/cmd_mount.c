@@ -125,16 +125,11 @@ static void leave_session(const struct mount_args *a)
 		(void)setsid();
 }
 
-static void on_ready(void *ctx, const char *notice); /* interim */
 static void on_serving(void *ctx, struct mount *mt)
 {
 	const struct mount_args *a = ctx;
 
 	(void)mt;
-	if (a->anchor_fd < 0) { /* interim */
-		on_ready(ctx, a->notice.text); /* interim */
-		return; /* interim */
-	} /* interim */
 	leave_session(a);
 	anchor_link_serving(&to_anchor, a->notice.text);
 }
@@ -160,8 +155,6 @@ static int serve(struct mount_args *a, struct msg *m)
 	const char *dir = to_anchor.device || to_anchor.replaces_dead ? a->anchor_cwd : NULL;
 	int err = open_log(a, dir, m);
 
-	if (a->anchor_fd < 0) /* interim */
-		cfg.anchor = NULL, cfg.shrinking = service_extend; /* interim */
 	if (!err || to_anchor.device) /* a lost log directory must not cost the mount */
 		err = open_keyring(a, dir, m);
 	if (!err && chdir("/") != 0)
@@ -268,12 +261,6 @@ static int run_anchor(struct mount_args *a, const char *endpoints, struct msg *m
 
 	if (err)
 		return err;
-	if (!getenv("PAXFS_ANCHOR")) { /* interim */
-		a->anchor_endpoints = endpoints; /* interim */
-		if (!a->options.fsname) /* interim */
-			a->options.fsname = mem_must_printf("%s%s", a->source, is_list(a->source) ? "" : "/"); /* interim */
-		return serve(a, m); /* interim */
-	} /* interim */
 	snprintf(timeout, sizeof(timeout), "%llums",
 		 (unsigned long long)((a->timeout_ns + NS_PER_MS - 1) / NS_PER_MS));
 	if (a->foreground)

@@ -36,7 +36,7 @@ power_on() { # with a /run and a tree of cgroups of its own, systemd-nspawn leav
 			mount -t tmpfs run /run && mount -t sysfs sys /sys && mount -t cgroup2 cgroup /sys/fs/cgroup
 			mknod -m 666 /run/fuse c 10 229
 			exec "$@"' sh systemd-nspawn --boot --directory "$T/$1/fs" --machine "$1" --register no --keep-unit \
-			--link-journal no --resolv-conf off --network-bridge lan --bind /run/fuse:/dev/fuse
+			--link-journal no --resolv-conf off --network-bridge lan --bind /run/fuse:/dev/fuse ${NSPAWN_OPTION:+"$NSPAWN_OPTION"}
 	) </dev/null >"$T/data/$1.log" 2>&1 3>&- &
 }
 power_off() {

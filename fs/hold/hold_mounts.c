@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "fs/handover/handover_internal.h"
+#include "fs/lock/lock_internal.h"
 #include "kv/kv.h"
 
 #define SWEEP_NS   (10 * NS_PER_MS) /* between pages: it takes its time */
@@ -219,7 +220,7 @@ static int drop_holds_of(struct fs *fs, uint64_t session)
 struct sweep {
 	struct fs *fs;
 	struct fs_task *t;
-	struct fs_key found[SWEEP_MANY]; /* of G records */
+	struct fs_key found[SWEEP_MANY]; /* of G and L records */
 	uint32_t count;
 	struct hold_list claimed; /* places that it has left out */
 	struct hold_list dead;	  /* sessions that this cleaner has taken, in that order */
@@ -249,6 +250,38 @@ static void take_found(struct fs *fs, const struct fs_key *key, const struct txn
 		fs__reap_later(fs, p.number, (enum fs_reap_what)g.what);
 }
 
+/* Only for a session that seems over: asking for a silent one would end it. */
+static void drop_ended_locks(struct fs *fs, fs_ino ino, const struct fs_lock *l)
+{
+	struct lock_node *n = lock__node_get(fs, ino);
+
+	if (lock__sessions_of(fs, &l, 1, UINT64_MAX) > 0 && lock__turn_take_as_task(n) == 0) {
+		if (!n->delegated && lock__refresh(fs, n) == 0)
+			(void)lock__drop_dead(fs, n);
+		lock__turn_give(n);
+	}
+	lock__node_put(fs, n);
+}
+
+static void take_locks(struct fs *fs, const struct fs_key *key, const struct txn_value *v,
+		       const struct hold_list *sessions)
+{
+	struct lock_table t = {0};
+	const struct lock_list *lists[] = {&t.held, &t.waiters};
+	bool valid = !v->status && lock_table_decode(v->value, &t) == 0;
+	uint64_t last = 0;
+
+	for (unsigned k = 0; valid && k < 2; k++)
+		for (uint32_t i = 0; i < lists[k]->count; i++) {
+			const struct fs_lock *l = &lists[k]->v[i];
+
+			if (l->session != last && !has(sessions, l->session))
+				drop_ended_locks(fs, be64_get(key->b + 2), l);
+			last = l->session;
+		}
+	lock_table_release(&t);
+}
+
 static int look_at_found(struct sweep *s)
 {
 	struct hold_list sessions = {0};
@@ -264,7 +297,10 @@ static int look_at_found(struct sweep *s)
 	if (!err) /* read after the records */
 		err = sessions_read(s->fs, &sessions);
 	for (uint32_t i = 0; !err && i < s->count; i++)
-		take_found(s->fs, &s->found[i], fs__op_value(&op, i), &sessions);
+		if (s->found[i].b[FS_KEY_HEAD - 1] == FS_KIND_LOCK)
+			take_locks(s->fs, &s->found[i], fs__op_value(&op, i), &sessions);
+		else
+			take_found(s->fs, &s->found[i], fs__op_value(&op, i), &sessions);
 	fs__op_end(&op);
 	hold__release(&sessions);
 	s->count = 0;
@@ -277,8 +313,8 @@ static int sweep_items(struct sweep *s, const struct txn_read_result *r)
 	int err = 0;
 
 	for (uint32_t i = 0; !err && i < r->item_count; i++) {
-		if (!fs__key_parse(r->items[i].key, &p) || p.kind != FS_KIND_REAP ||
-		    r->items[i].key.len > KEY_SIZE_MAX)
+		if (!fs__key_parse(r->items[i].key, &p) || r->items[i].key.len > KEY_SIZE_MAX ||
+		    (p.kind != FS_KIND_REAP && (p.kind != FS_KIND_LOCK || !s->fs->o.trail)))
 			continue;
 		s->found[s->count].len = 0;
 		fs__key_bytes(&s->found[s->count++], r->items[i].key);

@@ -94,7 +94,9 @@ int kv_client_evict(struct kv_client *c, uint64_t id)
 /* The session of another credential may have ended already. */
 static int unless_gone(struct kv_client *c, uint64_t id, int err)
 {
-	return err == ERR_ACCESS && record_there(c, id) == ERR_NOT_FOUND ? 0 : err;
+	bool refused = err == ERR_ACCESS || err == ERR_OUTCOME;
+
+	return refused && record_there(c, id) == ERR_NOT_FOUND ? 0 : err;
 }
 
 int kv_client_fence(struct kv_client *c, uint64_t id)

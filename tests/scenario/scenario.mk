@@ -2,3 +2,4 @@
 $(BUILD)/tests/scenario/kv_node_snapshot_test: LDFLAGS += -Wl,--wrap=engine_space
 $(BUILD)/tests/scenario/kv_node_patch_test: LDFLAGS += $(foreach w,install_finish patch_move patch_unmoved \
 	changes_load,-Wl,--wrap=engine_$(w)) -Wl,--wrap=kv__answer
+$(BUILD)/tests/scenario/fs_handover_test: $(call libs_of,kv_node)

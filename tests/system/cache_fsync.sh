@@ -373,6 +373,16 @@ test_memory_is_bounded() { # each part is larger than the bound
 	[ "$(stat -c %s "$S/a/large")" = $((256 << 20)) ]
 	rm -r "$H"
 }
+test_deleted_files_count_until_they_are_freed() {
+	begin
+	seq 300 | split -l 1 - "$H/a/"
+	exec 7<"$H/a/aa"
+	rm -r "$H/a"
+	until_true 60 figure_is deleted_files -eq 1
+	[ "$(cat <&7)" = 1 ]
+	exec 7<&-
+	until_true 60 figure_is deleted_files -eq 0
+}
 test_fsck_is_clean() {
 	begin
 	is_clean

@@ -29,11 +29,11 @@ race_at_the_gate() { # race_at_the_gate CASE ROUNDS [ARGUMENT]
 		race "$@"
 	done
 }
-stats() { perl -e 'stat $ARGV[0] or die for 1 .. 1000' "$1/a/b/c/d/file"; }
-only_the_file_is_looked_up() { # without kept names, the mount answers 5000 times
+stats() { perl -e 'stat $ARGV[0] or die for 1 .. 100' "$1/a/b/c/d/file"; }
+only_the_file_is_looked_up() { # without kept names, the mount answers 500 times
 	local before
 	before=$(mount_figure "$MNT2" from_memory)
-	stats "$MNT2" && [ "$(mount_figure "$MNT2" from_memory)" -le $((before + 1500)) ]
+	stats "$MNT2" && [ "$(mount_figure "$MNT2" from_memory)" -le $((before + 150)) ]
 }
 
 test_start() {

@@ -16,6 +16,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/utsname.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -91,13 +92,24 @@ static void warm(const char *name)
 			errx(1, "the kernel does not keep the name %s", name);
 }
 
+/* An older kernel asks whether an entry is valid under the name that the entry has when the mount
+ * reads the request. A lookup of "b" may have moved it there since, even without any timeouts. */
+static bool kernel_asks_for_the_walked_name(void)
+{
+	struct utsname u;
+
+	MUST(uname(&u));
+	return strverscmp(u.release, "6.14") >= 0;
+}
+
 /* The working directory never moves, so getcwd must never fail. */
 static void *walk(void *unused)
 {
+	unsigned count = kernel_asks_for_the_walked_name() ? 2 : 1;
 	char path[PATH_MAX];
 
 	for (unsigned i = 0; walking; i++) {
-		(void)!faccessat(here, names[i % 2], F_OK, 0);
+		(void)!faccessat(here, names[i % count], F_OK, 0);
 		if (!getcwd(path, sizeof(path)))
 			err(1, "getcwd");
 		usleep(200);

@@ -26,7 +26,7 @@ done
 
 export PROG=$BUILD/tests/system/programs
 for program in lockplay damage fdplay ackwriter coherence hugeplay renamewatch badframes histload faultproxy \
-	aioburst attrrace byhandle pagerace pathswap diverge guest steady faultio.so latejobs.so wallclock.so ../../check/histcheck; do
+	aioburst attrrace namerace byhandle pagerace pathswap diverge guest steady faultio.so latejobs.so wallclock.so ../../check/histcheck; do
 	[ -x "$PROG/$program" ] || cannot "$PROG/$program is not built: run make helpers"
 done
 
@@ -43,7 +43,7 @@ if [ "$*" = --quick ]; then
 elif [ $# -eq 0 ]; then # the long ones first
 	set -- versions space kill_nodes tools pages mount_upgrade deploy boot leave package huge outage cache_close cache_fsync umount silent_mounts fsck nemesis locks clocks full_disk full_databases cells copies room balance_space txn_faults bad_disk partition slow_links slow unlinked acl coherence \
 		metrics closed rotate bulk credentials snapshots txn rights rescue views snapshot_mount exports subdir clients handles elastic shards healing machines health blocks bad_tables bad_sectors range_deletes rot console pauses bundle troubles steer_input shards_input \
-		volumes leases attributes kill_mount anchor scrub tallies catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly backup watch library textbook benchmark embedded spelling advice messages stale file_times
+		volumes leases attributes names kill_mount anchor scrub tallies catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly backup watch library textbook benchmark embedded spelling advice messages stale file_times
 fi
 for name in "$@"; do
 	[ -f "$here/$name.sh" ] || cannot "no such test: $name"

@@ -51,7 +51,7 @@ void anchor_link_serving(struct anchor_link *l, const char *notice);
 void anchor_link_saved(struct anchor_link *l);
 void anchor_link_refuse(struct anchor_link *l, const char *why);
 void anchor_link_abort(struct anchor_link *l, const char *why); /* the anchor aborts the connection */
-void anchor_link_ending(struct anchor_link *l); /* the anchor closes /dev/fuse, and starts no successor */
+void anchor_link_ending(struct anchor_link *l); /* the anchor closes /dev/fuse for good */
 void anchor_link_shrinking(struct anchor_link *l);
 void anchor_link_failed(struct anchor_link *l, int err, const char *why);
 

@@ -22,7 +22,7 @@ struct anchor_parent {
 	bool stopped; /* a signal has asked for the end */
 };
 
-/* Runs servers until the mount has ended, and returns as mount_run() does. Changes to the directory /. */
+/* Runs servers until the mount has ended, and returns as mount_run() does. Changes directory to /. */
 int anchor_parent_run(struct anchor_parent *cfg, struct msg *m);
 
 int anchor_own_program(void); /* a descriptor of the running program, or -1 */

@@ -2,7 +2,7 @@
  *
  * An anchor runs as long as its mount, so it meets the servers and commands of all later versions.
  * Numbers and fields therefore never change. A later version may add types and flags, and append
- * fields; it reads the peer's `version` before it relies on them. Receivers ignore what they do not know.
+ * fields; it reads the peer's `version` before it relies on them. Receivers ignore unknown ones.
  *
  * The socket is a SOCK_SEQPACKET one. Each connection concerns one mount. */
 #ifndef PAXFS_MOUNT_HANDOVER_ANCHOR_PROTOCOL_H

@@ -134,7 +134,7 @@ static _Noreturn void search(const char *top, const pid_t *without, unsigned cou
 		bool skip = pid <= 0 || pid == self || pid == getpid();
 
 		for (unsigned i = 0; i < count && !skip; i++)
-			skip = without[i] == pid;
+			skip = without[i] == pid || (without[i] && without[i] == getsid(pid));
 		if (skip)
 			continue;
 		if (has_open(pid, top)) {

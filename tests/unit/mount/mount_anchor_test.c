@@ -2,11 +2,15 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <signal.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/err.h"
 #include "mount/handover/anchor.h"
+#include "mount/mount_internal.h"
 #include "tests/lib/check.h"
 
 #define SESSION_NS (20 * NS_PER_S)
@@ -277,6 +281,37 @@ static void later_versions_may_say_more(void)
 	CHECK_TRUE(anchor_takes_command(&f.anchor));
 }
 
+static void fault(void *unused)
+{
+	(void)unused;
+	(void)raise(SIGABRT);
+}
+
+static int signal_of_a_fault(bool while_a_thread_works)
+{
+	static struct mount mt;
+	int status = 0;
+
+	if (fork() == 0) {
+		(void)prctl(PR_SET_DUMPABLE, 0);
+		(void)signal(SIGABRT, SIG_DFL);
+		mount_die_at_faults();
+		if (!while_a_thread_works || loop_new(&mt.loop, NULL) || mount__inval_new(&mt, mt.pools))
+			fault(NULL);
+		mount__inval_run(mt.pools[0], fault, fault, NULL);
+		loop_run(mt.loop);
+		_exit(1);
+	}
+	CHECK_TRUE(wait(&status) > 0);
+	return WTERMSIG(status);
+}
+
+static void no_core_dump_waits_for_a_thread(void)
+{
+	CHECK_INT_EQ(signal_of_a_fault(false), SIGABRT);
+	CHECK_INT_EQ(signal_of_a_fault(true), SIGKILL);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(each_step_waits_for_the_last),
 	CHECK_TEST(a_new_program_that_hangs_is_dismissed),
@@ -288,5 +323,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_dead_thread_ends_a_server_whose_socket_is_open),
 	CHECK_TEST(commands_need_the_root_directory_and_a_request),
 	CHECK_TEST(later_versions_may_say_more),
+	CHECK_TEST(no_core_dump_waits_for_a_thread),
 };
 CHECK_MAIN(tests)

@@ -18,7 +18,8 @@
 #include "tools/output/screen.h"
 #include "tools/txn/mount_table.h"
 
-#define CANNOT "cannot upgrade %s: "
+#define CANNOT	 "cannot upgrade %s: "
+#define LISTENER "%*s %*s %*s 00010000 %*s %*s %*s @" ANCHOR_SOCKET /* in /proc/net/unix */
 
 struct found {
 	int socket;
@@ -53,7 +54,7 @@ static struct found find_anchor(const struct mount_row *row)
 
 	while (f && fgets(line, sizeof(line), f))
 		/* NOLINTNEXTLINE(cert-err34-c): a wrong number only names no socket */
-		if (sscanf(line, "%*s %*s %*s 00010000 %*s %*s %*s @" ANCHOR_SOCKET, &device, &ns) == 2 &&
+		if (sscanf(line, LISTENER, &device, &ns) == 2 &&
 		    device == row->device && ns > best.started_ns)
 			try_anchor(row, ns, &best);
 	if (f)

@@ -92,9 +92,9 @@ test_a_new_program_that_cannot_start() {
 
 # ---- deaths ----
 
-has_successor() { SUCCESSOR=$(server_of $ANCHOR) && [ "$SUCCESSOR" != "$SERVER" ]; }
+has_successor() { SUCCESSOR=$(server_of "$ANCHOR") && [ "$SUCCESSOR" != "$SERVER" ]; }
 upgrade_until() { # upgrade_until connecting|pausing|loading: holds it there; sets SERVER, SUCCESSOR and COMMAND
-	SERVER=$(server_of $ANCHOR)
+	SERVER=$(server_of "$ANCHOR")
 	if [ "$1" = connecting ]; then lose_majority; else freeze "$SERVER"; fi
 	"$PAXFS" mount --upgrade "$MNT" 3>&- &
 	COMMAND=$!
@@ -181,24 +181,6 @@ test_sigterm_unmounts_at_each_step() {
 	kill $ANCHOR
 	ends_with 137 $ANCHOR
 	is_unmounted
-}
-has_queue() { px umount --wait -t 0.2 -o json | jq -e '.queued_bytes > 0'; }
-test_a_signal_to_both_processes_counts_once() { # as from Ctrl-C, or from systemd
-	local server
-	begin cache=close
-	server=$(server_of $ANCHOR)
-	until has_queue; do
-		regain_majority
-		hear ok 'write f 0 kept'
-		lose_majority
-	done
-	kill $ANCHOR
-	until_true 20 is_unmounted
-	kill "$server"
-	has_queue
-	regain_majority
-	ends_with 0 $ANCHOR
-	[ "$(px get "${FILE##*/}")" = kept ]
 }
 hangs() { exits 124 . sh -c "echo asking; timeout 1 stat $MNT/missing"; }
 test_sigstop_freezes_the_mount() {

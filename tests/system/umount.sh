@@ -129,6 +129,14 @@ test_an_ending_mount_outlasts_an_outage() {
 		outwaits 11 px umount --wait
 	done
 }
+test_a_signal_to_both_processes_counts_once() { # as from Ctrl-C, or from systemd
+	begin cache=fsync,session_timeout=60
+	strand
+	signal_mount TERM
+	until_true 30 grep 'a second signal drops' "$T/data/mount2.log"
+	kill "$(server_of "$(pid_of mount2)")"
+	outwaits 1 px umount --wait
+}
 test_a_closed_terminal_loses_nothing() {
 	new_dir terminal
 	PAXFS_KEY_FILE=$(mount_key) script -qc "exec $PAXFS mount -f -o cache=fsync $EP $MNT2" /dev/null </dev/null 3>&- &

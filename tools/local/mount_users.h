@@ -14,9 +14,9 @@ struct mount_user {
 };
 
 /* Those with a working directory, root, program, open file or mapping below @path (absolute), as
- * far as this user may see; without the @count processes of @without. Returns how many. Asks /proc
- * alone, never the mount, and gives up on what does not answer: a mount that hangs holds nobody up.
- */
+ * far as this user may see; without the @count processes of @without and the sessions that they
+ * lead. Returns how many. Asks /proc alone, never the mount, and gives up on what does not answer: a
+ * mount that hangs holds nobody up. */
 unsigned mount_users(const char *path, const pid_t *without, unsigned count,
 		     struct mount_user out[MOUNT_USERS_MAX]);
 

@@ -40,7 +40,7 @@ test_start() {
 	mount --mkdir -t tmpfs data "$T/data" # a change must take less time than a name is kept
 	store_up 3 2
 	MOUNT_OPTIONS=cache=fsync second_mount
-	pgrep -nf " $MNT2 " >"$T/server"
+	server_of "$(pgrep -of " $MNT2 ")" >"$T/server"
 	mkdir -p "$MNT/d/submount" "$MNT/a/b/c/d"
 	touch "$MNT/a/b/c/d/file"
 }

@@ -18,7 +18,7 @@ SIM_WRAP := kv_roster_add_group engine_space space_plan space_settle space_admit
 	kv__tally_tend engine__tally_verify engine__reader_open \
 	engine_snapshot_next kv__gate_passes net_send kv_steer_call kv_steer_decode kv_report_encode \
 	kv_scrubber_vote kv_scrubber_tick kv__session_end tsm_config_default tsm_page_decode \
-	kv_client_bury kv_client_claims kv__defer_expires hold__need_space hold__reap_claimed \
+	kv_client_bury kv_client_claims kv_client_forget kv_client_resume_leases kv__defer_expires hold__need_space hold__reap_claimed \
 	txn_overlay_step cell_claim engine_move_block cell_offer_new cell_flush_end claim__fetch_ahead claim__await \
 	cell_read engine_mend_take engine_chunk_blocks tsm_command_imports engine__staged_put engine__swap \
 	kv__roster_offer txn__store_put_tail engine_put_joined nanosleep kv_account_encode kv_account_decode

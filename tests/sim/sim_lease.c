@@ -68,17 +68,28 @@ bool sim_lease_any_out(void)
 	return false;
 }
 
-SIM_WRAP(void, kv__lease_open, (struct kv_client *c))
+static void add_holder(struct kv_client *c)
 {
 	struct sim_holder *h = holders;
 
-	__real_kv__lease_open(c);
 	if (!c->leasing)
 		return;
 	while (h < holders + HOLDERS_MAX - 1 && is_alive(h))
 		h++;
 	CHECK(!is_alive(h));
 	*h = (struct sim_holder){.client = c, .proc = sim_self()};
+}
+
+SIM_WRAP(void, kv__lease_open, (struct kv_client *c))
+{
+	__real_kv__lease_open(c);
+	add_holder(c);
+}
+
+SIM_WRAP(void, kv_client_resume_leases, (struct kv_client *c))
+{
+	__real_kv_client_resume_leases(c);
+	add_holder(c);
 }
 
 SIM_WRAP(void, kv__lease_leave, (struct kv_client *c))

@@ -18,7 +18,7 @@
 #include "tests/sim/workloads/sim_blocks.h"
 #include "tests/sim/workloads/sim_door.h"
 #include "tests/sim/workloads/sim_filler.h"
-#include "tests/sim/workloads/sim_fs.h"
+#include "tests/sim/workloads/sim_fs_handover.h"
 #include "tests/sim/workloads/sim_load.h"
 #include "tests/sim/workloads/sim_shards.h"
 #include "tests/sim/workloads/sim_snaps.h"
@@ -591,6 +591,16 @@ static void conclude(uint64_t seed, const struct sim_swarm_options *o, uint64_t 
 	out->narrow_links = narrow_links;
 }
 
+/* In three of eight seeds. The load of leases must keep its scenes. */
+static uint64_t draw_handovers(uint64_t seed, enum sim_load kind, const struct sim_swarm_options *o)
+{
+	uint64_t n = seed * 0x9e3779b97f4a7c15ull >> 35 & 7;
+
+	if (!sim_draws(SIM_GEN_SPEED) || o->profile != SIM_SWARM || o->attack || kind == SIM_LOAD_LEASES)
+		return 0;
+	return n < 3 ? NS_PER_S << n : 0;
+}
+
 void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_result *out)
 {
 	struct sim_cluster_config cluster = {0};
@@ -634,6 +644,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	draw_cells(seed, o, &cluster);
 	draw_disks(seed, o, &cluster);
 	draw_volumes(kind, &cluster, &fs);
+	hsim_interval_ns = draw_handovers(seed, kind, o);
 	if (stays_a_level_behind(seed, kind))
 		cluster.level = KV_LEVEL - 1;
 	if (o->patches)

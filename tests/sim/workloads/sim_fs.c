@@ -16,6 +16,7 @@
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/workloads/sim_close.h"
 #include "tests/sim/workloads/sim_fs_contents.h"
+#include "tests/sim/workloads/sim_fs_handover.h"
 #include "tests/sim/workloads/sim_fs_locks.h"
 #include "tests/sim/workloads/sim_fsync.h"
 #include "tests/sim/workloads/sim_views.h"
@@ -351,7 +352,7 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 				      .piece_items = m->piece_items,
 				      .session_ns = m->session_ns,
 				      .deferral_ns = m->deferral_ns,
-				      .session = true};
+				      .session = !hsim_is_upgrading(m)};
 	struct msg msg = {""};
 	struct fs_options o = {.keep_locks = m->keeps_locks};
 	struct fs_backend b;
@@ -367,6 +368,7 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 	b.executor = &m->executor.x;
 	if (m->cache_fsync)
 		ysim_options(m, &b, &o);
+	hsim_options(m, &o);
 	err = fs_open(&b, &o, out, &msg);
 	if (err) {
 		kv_client_close(m->kv);
@@ -374,6 +376,7 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 		return err;
 	}
 	(*out)->scatter = true;
+	hsim_take_over(m, *out);
 	if (m->cache_fsync)
 		ysim_tune(*out);
 	m->hears = *out;
@@ -442,6 +445,7 @@ static void worker_fiber(void *arg)
 			fsim__one_call(w);
 		if (fsim_cfg.fsync)
 			ysim_burst(w);
+		hsim_between_calls(w);
 		fsim__scene_await(w, sim_between(fsim_cfg.think_min_ns, fsim_cfg.think_max_ns));
 	}
 	if (fsim_cfg.views)
@@ -467,17 +471,19 @@ static void interrupter_fiber(void *arg)
 static void mount_fn(struct sim_client_env *e)
 {
 	struct fsim_mount *m = e->arg;
+	bool upgraded = hsim_is_upgrading(m);
 
 	while (fsim__open(m, e, &m->fs) != 0)
 		fiber_sleep(RETRY_NS);
 	fsim__locks_session(m->incarnation, fs_session(m->fs));
 	m->waiter = fiber_self();
 	m->fibers_left = fsim_cfg.fibers + 1;
-	CHECK(fiber_start(loop_fibers(e->loop), interrupter_fiber, m) == 0);
-	for (uint32_t i = 0; i < fsim_cfg.fibers; i++) {
+	for (uint32_t i = 0; i < fsim_cfg.fibers && !upgraded; i++)
 		m->workers[i] = (struct fsim_worker){.m = m, .id = ++last_worker};
+	hsim_begin(m);
+	CHECK(fiber_start(loop_fibers(e->loop), interrupter_fiber, m) == 0);
+	for (uint32_t i = 0; i < fsim_cfg.fibers; i++)
 		CHECK(fiber_start(loop_fibers(e->loop), worker_fiber, &m->workers[i]) == 0);
-	}
 	while (m->fibers_left > 0)
 		fiber_park();
 	if (m->cache_fsync)
@@ -492,13 +498,16 @@ static void mount_fn(struct sim_client_env *e)
 }
 
 static void mount_start(void *ctx);
+static void process_start(void *ctx);
 
-static void replace(struct fsim_mount *m)
+static void replace(struct fsim_mount *m, bool at_once)
 {
+	uint64_t ns = sim_between(REPLACE_MIN_NS, REPLACE_MAX_NS);
+
 	killed[m->incarnation] = true;
 	m->proc = NULL;
 	m->replacing = true;
-	sim_at(sim_now() + sim_between(REPLACE_MIN_NS, REPLACE_MAX_NS), mount_start, m);
+	sim_at(sim_now() + (at_once ? ns >> sim_below(16) : ns), mount_start, m);
 }
 
 static void mount_exit(struct sim_proc *p, const char *why)
@@ -507,16 +516,18 @@ static void mount_exit(struct sim_proc *p, const char *why)
 
 	(void)why;
 	m->proc = NULL;
-	if (m->lost)
-		replace(m);
+	m->replacing = hsim_is_upgrading(m);
+	if (m->replacing)
+		sim_at(sim_now() + sim_below(STOP_MAX_NS >> sim_below(24)), process_start, m);
+	else if (m->lost)
+		replace(m, hsim_ended(m, false));
 }
 
 static void mount_start(void *ctx)
 {
 	struct fsim_mount *m = ctx;
-	char name[24];
 
-	m->replacing = m->lost = m->evicted = false;
+	m->lost = m->evicted = false;
 	m->fs = NULL;
 	m->kv = NULL;
 	m->keeps_locks = sim_chance(700000);
@@ -528,6 +539,15 @@ static void mount_start(void *ctx)
 		ysim_draw(m);
 	m->incarnation = ++last_incarnation;
 	CHECK(m->incarnation < sizeof(killed));
+	process_start(m);
+}
+
+static void process_start(void *ctx)
+{
+	struct fsim_mount *m = ctx;
+	char name[24];
+
+	m->replacing = false;
 	m->env = (struct sim_client_env){.fn = mount_fn, .arg = m};
 	snprintf(name, sizeof(name), "mount %u", m->number);
 	m->proc = sim_proc_start(name, &m->machine, sim_client_main, &m->env);
@@ -577,11 +597,11 @@ void fsim__kill(struct fsim_mount *m)
 	sim_trace("mount %u is killed", m->number);
 	sim_fault_note(SIM_FAULT_CLIENT_CRASH);
 	sim_proc_kill(m->proc);
+	replace(m, hsim_ended(m, true));
 	for (uint32_t i = 0; i < fsim_cfg.fibers; i++) {
 		sim_fs_stats.unknown += m->workers[i].since_ns != 0;
 		m->workers[i] = (struct fsim_worker){0};
 	}
-	replace(m);
 }
 
 static void evicted(uint64_t session, bool closed)

@@ -158,6 +158,8 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(PAUSE, "processes paused")                                                               \
 	X(EVICTION, "clients' sessions closed by others")                                          \
 	X(CLIENT_CRASH, "clients killed")                                                          \
+	X(MOUNT_UPGRADE, "mounts upgraded")                                                        \
+	X(MOUNT_RECOVERY, "mounts recovered after crashes")                                        \
 	X(CLOCK_DRIFT, "clock rates changed")                                                      \
 	X(CLOCK_JUMP, "clock jumps")                                                               \
 	X(TORN_WRITE, "log writes torn")                                                           \

@@ -190,6 +190,19 @@ static void only_bulk_data_waits_for_a_worker(void)
 	await_frames();
 }
 
+static void small_and_large_batches_keep_their_order_on_the_stream(void)
+{
+	hold_workers();
+	for (unsigned i = 0; i < 4; i++) {
+		CHECK_OK(send_next(&client, i % 2 ? 1 : MIB));
+		run_turn();
+		tunnel_drain(client.conn->tunnel);
+	}
+	release_workers();
+	RUN_UNTIL(server.frames == 4 || server.closes);
+	CHECK_INT_EQ(server.closes, 0);
+}
+
 static void a_busy_worker_stops_the_reads(void)
 {
 	struct net_stats before, after;
@@ -438,6 +451,7 @@ static void workers_take_no_descriptor_and_no_signal_and_outlive_a_fork(void)
 #define TEST(fn) CHECK_TEST_WITH(setup, guard_fix_teardown, fn)
 
 static const struct check_test tests[] = {
+	TEST(small_and_large_batches_keep_their_order_on_the_stream),
 	TEST(frames_keep_their_order_in_both_directions),
 	TEST(only_bulk_data_waits_for_a_worker),
 	TEST(a_busy_worker_stops_the_reads),

@@ -54,7 +54,7 @@ separate_groups() {
 	[ "$to" != "$from" ] || [ "$("$PAXFS" groups -e "$(findmnt -no SOURCE -T "$1")" -o json | jq '.groups | length')" -le 2 ] ||
 		die "rename_2dirs: no new directory lies outside group $from"
 	echo "rename_2dirs: from group $from to group $to" >&2
-	# `where` is another client. If it has met a claim, the mount takes none there for 10 s.
+	# `where` is another client. If it has met a claim, the mount takes none there for up to 10 s.
 	if getfattr -n paxfs.mount "$(findmnt -no TARGET -T "$1")" 2>&1 | grep -q 'claims_wanted [1-9]'; then sleep 10; fi
 }
 

@@ -3,13 +3,15 @@
 # shellcheck source=tests/system/elastic_lib.sh
 . "$(dirname "$0")/elastic_lib.sh"
 export TSAN_OPTIONS="log_path=$T/race ignore_noninstrumented_modules=1 atexit_sleep_ms=0" # as in threads.sh
+SIZE=4M
+! grep -q __tsan_init "$PAXFS" || SIZE=320K # enough for each kind of job; more would stall the slow loops
 
 at() { echo "192.0.2.1:$((7400 + $1))"; } # calls to a loopback address would take the Unix socket
 export PAXFS_ENDPOINTS=192.0.2.1:7401,192.0.2.1:7402,192.0.2.1:7403
 has_workers() { grep -qx net /proc/"$(pid_of "n$1")"/task/*/comm; }
 copy_loop() {
 	while [ -e "$T/copying" ]; do
-		head -c 4M /dev/urandom >"$T/source$1"
+		head -c "$SIZE" /dev/urandom >"$T/source$1"
 		dd if="$T/source$1" of="$MNT/file$1" bs=1M conv=notrunc,fsync status=none
 		stored_as "$T/source$1" "$MNT/file$1"
 		echo >>"$T/copies"

@@ -2,6 +2,7 @@
  * of another, so a reader can tell which calls the store has, and needs to know nothing of batches.
  */
 #include "base/err.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/workloads/sim_fsync.h"
 
 #define OWN_DIRS  3u /* of a mount */
@@ -91,6 +92,35 @@ static fs_ino some_dir(const struct fsim_mount *m)
 	return dirs[owner * OWN_DIRS + sim_below(OWN_DIRS)];
 }
 
+/* The last mount cannot tell which calls on a deleted file were stored. */
+static int call_unrecorded(struct fsim_worker *w, const struct save *s, enum step step,
+			   struct fs_file **f)
+{
+	int err;
+
+	fsim__other_begin(w);
+	err = call(w->m->fs, s, step, f);
+	fsim__other_end(w, err);
+	return err;
+}
+
+/* No other mount sees it, so its orphan may go at once. The final fsck finds any remains. */
+static void use_temporary(struct fsim_worker *w, const struct save *of)
+{
+	struct save s = {.from = of->from};
+	struct fs_file *f = NULL;
+	int err;
+
+	snprintf(s.first, sizeof(s.first), "x%u", (unsigned)(of - saves));
+	err = call_unrecorded(w, &s, CREATE, &f);
+	if (!err)
+		err = call_unrecorded(w, &s, WRITE, &f);
+	if (f)
+		fs_file_close(f);
+	if (!err)
+		(void)call_unrecorded(w, &s, UNLINK, &f);
+}
+
 void ysim_save(struct fsim_worker *w)
 {
 	struct save *s = &saves[save_count];
@@ -115,6 +145,8 @@ void ysim_save(struct fsim_worker *w)
 	}
 	if (f)
 		fs_file_close(f);
+	if (sim_draws(SIM_GEN_SPEED) && fsim__goes_on(w->m) && sim_chance(500000))
+		use_temporary(w, s);
 }
 
 /* ---- reading ---- */

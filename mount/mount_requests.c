@@ -1,7 +1,10 @@
 /* Reads the kernel's requests. Each one runs in a fiber of its own from receipt to reply; its
  * arguments point into its buffer. Its first bytes also lie in a slot of the shared state. */
 #include <errno.h>
+#include <fcntl.h>
 #include <malloc.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -17,6 +20,9 @@
 #define LARGE_BYTES (WRITE_SIZE_MAX + 4096u) /* the largest WRITE, with its headers */
 
 #define AWAKE_NS (50 * NS_PER_US) /* after an answer: a system call is a chain of requests */
+
+#define LOAD_LOOK_NS (10 * NS_PER_MS) /* between two looks at the machine's load */
+#define BUSY_LOOKS   4u		      /* in a row; fewer are only a burst */
 
 #define TRIM_NS	   (2 * NS_PER_S) /* a mount is idle if in this time ... */
 #define TRIM_BYTES (4u << 20)	  /* ... its requests and reads were smaller than this together */
@@ -117,6 +123,35 @@ static void give_large(struct mount *mt, char *mem)
 		mem_free(mem);
 }
 
+static bool threads_wait_for_cpus(void)
+{
+	char text[128] = "", runnable[16];
+	int fd = open("/proc/loadavg", O_RDONLY | O_CLOEXEC);
+
+	if (fd < 0)
+		return false;
+	(void)!read(fd, text, sizeof(text) - 1);
+	close(fd);
+	return sscanf(text, "%*s %*s %*s %15[0-9]", runnable) == 1 &&
+	       strtol(runnable, NULL, 10) > sysconf(_SC_NPROCESSORS_ONLN);
+}
+
+/* On a busy machine, a loop that stays awake takes the CPU from the caller that it waits for. */
+static bool may_stay_awake(const struct mount *mt)
+{
+	static _Thread_local uint64_t next_ns, busy_looks;
+	uint64_t now_ns;
+
+	if (!mt->several_cpus || !mt->cfg->options->cache_fsync)
+		return mt->several_cpus;
+	now_ns = env_mono_ns(loop_env(mt->loop));
+	if (now_ns >= next_ns) {
+		next_ns = now_ns + LOAD_LOOK_NS;
+		busy_looks = threads_wait_for_cpus() ? busy_looks + 1 : 0;
+	}
+	return busy_looks < BUSY_LOOKS;
+}
+
 static void request_done(struct mount_request *r)
 {
 	struct mount *mt = r->mount;
@@ -132,7 +167,7 @@ static void request_done(struct mount_request *r)
 	TAILQ_REMOVE(&mt->requests, r, link);
 	mem_free(r);
 	mt->request_count--;
-	if (mt->request_count == 0 && mt->several_cpus)
+	if (mt->request_count == 0 && may_stay_awake(mt))
 		loop_stay_awake(mt->loop, AWAKE_NS);
 	if (mt->request_count == 0)
 		fiber_cond_broadcast(&mt->drained);

@@ -48,8 +48,8 @@ fails_with() { # fails_with TEXT COMMAND...
 	grep -q "$1" "$T/out" || die "${*:2}: $(<"$T/out")"
 }
 # The server reads requests in order, and answers for the root without the store.
-waits_for_mount() { grep -qE 'request_wait|fuse_|folio_wait' "/proc/$1/wchan"; }
-await_receipt() { until_true 10 waits_for_mount "$1" && stat "$M" "$M" "$M" >/dev/null; }
+sleeps() { grep -q '^State:.[SD]' "/proc/$1/status"; }
+await_receipt() { until_true 10 sleeps "$1" && stat "$M" "$M" "$M" >/dev/null; }
 answer_is() { # of the last line that went to the player
 	read -r -t 60 got <&6
 	[ "$got" = "$1" ] || die "\"$got\" instead of \"$1\""
@@ -177,7 +177,7 @@ test_a_lost_write_back_fences_its_file() {
 
 # Before an unlock, a thread of the server has the kernel write pages back. It cannot die until that
 # is answered, and a core dump waits for it.
-has_waiting_thread() { grep -qE 'request_wait|fuse_|folio_wait' "/proc/$1"/task/*/wchan; }
+has_waiting_thread() { grep -qs '^State:.D' "/proc/$1"/task/*/status; }
 has_other_server() { [ "$(server_of "$ANCHOR")" -ne "$1" ]; }
 test_a_thread_outlives_its_server() {
 	local old
@@ -193,9 +193,9 @@ test_a_thread_outlives_its_server() {
 		nodes STOP
 		echo lock a u >&5
 		await_receipt "$PLAYER"
-		until_true 10 has_waiting_thread "$old"
 		kill "-$signal" "$old"
 		until_true 10 has_other_server "$old"
+		until_true 10 has_waiting_thread "$old"
 		nodes CONT
 		answer_is EIO
 		until_true 10 gone "$old"

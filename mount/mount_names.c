@@ -276,6 +276,8 @@ uint64_t mount__names_timeout_ns(struct mount *mt, const struct fs_attr *a)
 		return 0;
 	if (!n->serial)
 		*n = (struct note){.ino = a->ino, .parent = parent, .name = mem_must_strdup(name)};
+	else /* a gate may wait for this note, which never ends while the name is in use */
+		fiber_cond_broadcast(&notes->progress);
 	n->serial = ++mt->names.given;
 	n->end_ns = UINT64_MAX;
 	n->ticks = 0;

@@ -233,6 +233,29 @@ STORY(a_silent_child_does_not_hold_its_parent)
 	CHECK_INT_EQ(getattr_ms(WALKER, PARENT), KEPT_MS);
 }
 
+static void walk_for_a_second(void *trace)
+{
+	fiber_set_trace(trace);
+	for (unsigned i = 0; i < 50 && fiber_sleep(20 * NS_PER_MS) == 0; i++) {
+		world.found = CHILD;
+		CHECK_TRUE(kept(WALKER, PARENT, "a"));
+	}
+	fiber_set_trace(NULL);
+}
+
+STORY(a_name_that_is_right_again_frees_the_answer)
+{
+	struct fiber_group walker = {0};
+	uint64_t waited_ms;
+
+	CHECK_TRUE(kept(WALKER, PARENT, "a"));
+	change_elsewhere();
+	CHECK_OK(fiber_group_start(&walker, sched, walk_for_a_second, &mount__request()->trace));
+	waited_ms = getattr_ms(MOVER, PARENT);
+	fiber_group_join(&walker);
+	CHECK_INT_EQ(waited_ms, 20);
+}
+
 STORY(an_old_root_waits_for_all_its_names)
 {
 	CHECK_TRUE(kept(WALKER, ROOT, "a"));
@@ -303,6 +326,7 @@ static const struct check_test tests[] = {
 	TEST(only_a_wrong_name_holds_the_answer),
 	TEST(the_timeout_begins_when_the_caller_runs),
 	TEST(a_silent_child_does_not_hold_its_parent),
+	TEST(a_name_that_is_right_again_frees_the_answer),
 	TEST(an_old_root_waits_for_all_its_names),
 	TEST(another_name_waits_and_is_not_kept_soon),
 	TEST(a_rename_moves_the_note),

@@ -133,8 +133,7 @@ static int drain(struct mount *mt, bool hurries, struct msg *m)
 		if (hurries)
 			fs_hurry(mt->fs);
 		fs_stats_get(mt->fs, &s);
-		if (s.batch_done >= first.batch_last &&
-		    (!hurries || !s.pending_files || s.flushes >= first.flushes + first.pending_files))
+		if (s.batch_done >= first.batch_last)
 			return 0;
 		if (stored != s.batches + s.flushes)
 			stored_ns = now_ns(mt);

@@ -310,11 +310,40 @@ test_it_serves_on_if_the_store_goes_away() {
 	abort_in_background
 	if wait "$COMMAND"; then die "it saved during a write"; fi
 	kill_node 1 CONT
-	cat "$T/said"
+	grep 'a call does not end' "$T/said"
 	finish
 	seq "$(rounds_of append)" | cmp - "$MNT/outage"
 	is "$(server_of "$ANCHOR")" "$SERVER"
 	upgrade
+}
+test_a_refresh_needs_a_parked_read() { # an append must drop the page that a fault has locked
+	remount rw
+	{
+		printf a
+		until [ -e "$T/append" ] || [ -e "$T/stop" ]; do pass_seconds 0.01; done
+		printf b
+	} >>"$MNT2/faulted" 3>&- &
+	workers[append]=$!
+	until_true 10 test -s "$MNT/faulted"
+	player_start
+	hear ok open a "$MNT2/faulted"
+	hear "ok a" read a 0 1
+	begin_upgrade
+	dd if="$MNT2/faulted" iflag=nocache count=0
+	kill_node 1 STOP
+	trap 'kill_node 1 CONT' EXIT
+	touch "$T/append"
+	pass_seconds 0.5 # these three waits only make the order likely
+	abort_in_background
+	pass_seconds 0.5
+	echo peek a 1 >&5
+	pass_seconds 0.5
+	kill_node 1 CONT
+	wait "$COMMAND" || die "$(<"$T/said")"
+	read -r _ <&6
+	finish
+	shows ab
+	player_end
 }
 test_sigterm_ends_the_wait() {
 	remount rw

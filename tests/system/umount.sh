@@ -165,18 +165,23 @@ test_a_timeout_spares_a_queue_that_shrinks() {
 	[ "$(stat -c %s "$S"/* | sort -u)" = 100000 ]
 }
 test_an_upgrade_drains_before_it_pauses() {
-	local writer command answered longest=0 began
+	local writer server command answered longest=0 began
 	begin cache=close
 	perl -e 'open $f[$_], ">", "$ARGV[0]/$_" or die for 1 .. 30; kill STOP => $$;
 		syswrite $_, "x" x 400000 or die for @f[1 .. 30]; open G, ">", $ARGV[1]; sleep 120' "$H" "$T/pending" 3>&- &
 	writer=$!
 	until_true 30 is_frozen $writer
-	tc qdisc add dev lo root tbf rate 24mbit burst 256k latency 20ms # three copies take 12 s
-	trap 'tc qdisc del dev lo root' EXIT
+	server=$(server_of "$(pid_of mount2)")
 	kill -CONT $writer
 	until_true 60 test -e "$T/pending"
+	kill -STOP "$server" # on the full link, its successor would reach the store only after the last flush
 	"$PAXFS" mount --upgrade "$MNT2" &
-	command=$! began=$SECONDS
+	command=$!
+	pass_seconds 2
+	tc qdisc add dev lo root tbf rate 24mbit burst 256k latency 20ms # three copies take 12 s
+	trap 'tc qdisc del dev lo root' EXIT
+	kill -CONT "$server"
+	began=$SECONDS
 	until gone $command; do
 		answered=$SECONDS
 		mount_figure "$MNT2" inodes >/dev/null

@@ -200,16 +200,26 @@ static int succeed(struct mount *mt)
 	return err;
 }
 
-int mount__recover(struct mount *mt)
+/* Only the first client of a transport gets leases. */
+static int reconnect_with_session(struct mount *mt)
 {
-	struct losses lost = {0};
 	int err;
 
-	fs_close(mt->fs); /* they have no session */
+	fs_close(mt->fs);
 	mt->fs = NULL;
 	kv_client_close(mt->client);
 	mt->client = NULL;
-	err = mount__connect(mt, true);
+	kv_transport_net_free(mt->transport);
+	mt->transport = NULL;
+	err = kv_transport_net_new(mt->loop, &mt->transport);
+	return err ? msg_set(mt->msg, err, "%s", err_text(err)) : mount__connect(mt, true);
+}
+
+int mount__recover(struct mount *mt)
+{
+	struct losses lost = {0};
+	int err = reconnect_with_session(mt);
+
 	if (err)
 		return err;
 	mt->views->snapshots.last_position += mount__snapshots_first_position(mt);

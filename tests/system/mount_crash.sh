@@ -89,6 +89,16 @@ test_open_files_go_on() {
 	if mountpoint -q "$M"; then die "the successor has not unmounted"; fi
 }
 
+reads_from_memory() { cat "$1" && [ "$(mount_figure "$M" from_memory)" -gt 0 ]; }
+test_the_successor_takes_leases() {
+	echo old >"$MNT/leased"
+	begin
+	crash
+	until_true 10 reads_from_memory "$M/leased"
+	echo newer >"$MNT/leased"
+	[ "$(<"$M/leased")" = newer ]
+}
+
 test_locked_files_are_fenced() {
 	begin
 	player_start

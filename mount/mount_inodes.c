@@ -152,6 +152,10 @@ void mount__inodes_carry(struct carrier *c)
 		enc_u64(c->out, e->ino);
 		mount__inode_carry(c, e);
 	}
-	while ((ino = carry_max(c, 0, NODE_PRIVATE - 1)) != 0)
-		mount__inode_carry(c, mount__inode_get(v, ino));
+	while ((ino = carry_max(c, 0, NODE_PRIVATE - 1)) != 0) {
+		e = mem_must_alloc(sizeof(*e)); /* a search would take a quarter of the pause */
+		e->ino = ino;
+		mount__inode_add(v, e);
+		mount__inode_carry(c, e);
+	}
 }

@@ -19,7 +19,8 @@ int fs_may_take_over(struct fs *fs, struct msg *m)
 		id = u64_max(id, fs->o.trail->sessions[i]);
 	err = kv_client_may_continue(fs->b.client, id);
 	if (err == ERR_ACCESS)
-		return msg_set(m, err, "the mount began with another key; a new key needs a remount");
+		return msg_set(m, err,
+			       "the mount began with another key, or none; a new key needs a remount");
 	return err ? msg_set(m, err, "cannot reach the store: %s", err_text(err)) : 0;
 }
 

@@ -79,7 +79,9 @@ int kv_client_may_continue(struct kv_client *c, uint64_t id)
 			     &body);
 	buf_release(&command);
 	buf_release(&reply);
-	return err == ERR_SESSION || err == ERR_NOSPACE ? 0 : err;
+	if (err == ERR_SESSION) /* it is older than `access close`; an ended one shows in the body */
+		return ERR_ACCESS;
+	return err == ERR_NOSPACE ? 0 : err;
 }
 
 /* The background has other fibers, too, such as long polls. */

@@ -5,6 +5,7 @@
 #include "fs/claim/claim.h"
 #include "fs/handover/handover_internal.h"
 #include "fs/lock/lock_internal.h"
+#include "kv/succession.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
 
@@ -395,6 +396,7 @@ static void a_bad_successor_is_refused(void)
 	save();
 	start(&p, &theirs, false, &options);
 	CHECK_ERR(fs_may_take_over(p.fs, &why), ERR_ACCESS);
+	CHECK_ERR(kv_client_may_continue(p.client, 9), ERR_ACCESS); /* an id without a credential */
 	for (size_t n = 0; n < state.len; n++)
 		CHECK_ERR(fs_saved_check(p.fs, slice_of(state.data, n), &why), ERR_CORRUPT);
 	for (size_t n = 0; n < saved_files[0].len; n++)

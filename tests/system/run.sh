@@ -41,7 +41,7 @@ if [ "$*" = --quick ]; then
 		cases[$name]=$only
 	done < <(grep '^[a-z]' "$here/quick.list")
 elif [ $# -eq 0 ]; then # the long ones first
-	set -- versions space kill_nodes tools pages mount_upgrade mount_crash deploy boot leave package huge outage cache_close cache_fsync umount silent_mounts fsck nemesis locks clocks full_disk full_databases cells copies room balance_space txn_faults bad_disk partition slow_links slow unlinked acl coherence \
+	set -- versions space kill_nodes tools pages mount_upgrade mount_crash deploy boot leave rolling package huge outage cache_close cache_fsync umount silent_mounts fsck nemesis locks clocks full_disk full_databases cells copies room balance_space txn_faults bad_disk partition slow_links slow unlinked acl coherence \
 		metrics closed rotate bulk credentials snapshots txn rights rescue views snapshot_mount exports subdir clients handles elastic shards healing machines health blocks bad_tables bad_sectors range_deletes rot console pauses bundle troubles steer_input shards_input \
 		volumes leases attributes names kill_mount anchor scrub tallies catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly backup watch library textbook benchmark embedded spelling advice messages stale file_times
 fi
@@ -51,7 +51,7 @@ done
 
 # They mostly wait, for disks and for timeouts: LANES at a time. Each has a store, mounts and ports of its own.
 # `package` and the tests of BOOTED run after the others, because compressors and lintian would take their processors.
-BOOTED='deploy boot leave' # in turn, on one Debian root
+BOOTED='deploy boot leave rolling' # in turn, on one Debian root
 LANES=${LANES:-3}
 work=$(mktemp -d "${TMPDIR:-/tmp}/paxfs-system.XXXXXX") || cannot "no scratch directory"
 trap 'umount -l "$work/memory" 2>/dev/null; rm -rf "$work"' EXIT

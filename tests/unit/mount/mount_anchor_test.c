@@ -1,10 +1,13 @@
 /* The anchor's states and limits. The test plays its servers and commands. */
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/mount.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdio.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -253,6 +256,20 @@ static void a_dead_thread_ends_a_server_whose_socket_is_open(void)
 	CHECK_INT_EQ(f.starts, 3);
 }
 
+static void the_roots_of_chroots_and_containers_are_refused(void)
+{
+	char copy[32];
+
+	begin();
+	upgrade("/etc");
+	expect_result(ANCHOR_NOT_UPGRADED);
+	/* Only root gets the copy. For others, the command then shows no directory. */
+	snprintf(copy, sizeof(copy), "/proc/self/fd/%ld",
+		 syscall(SYS_open_tree, AT_FDCWD, "/", OPEN_TREE_CLONE));
+	upgrade(copy);
+	expect_result(ANCHOR_NOT_UPGRADED);
+}
+
 static void commands_need_the_root_directory_and_a_request(void)
 {
 	begin();
@@ -321,6 +338,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(an_unmounted_mount_needs_no_server),
 	CHECK_TEST(a_stop_reaches_the_successor),
 	CHECK_TEST(a_dead_thread_ends_a_server_whose_socket_is_open),
+	CHECK_TEST(the_roots_of_chroots_and_containers_are_refused),
 	CHECK_TEST(commands_need_the_root_directory_and_a_request),
 	CHECK_TEST(later_versions_may_say_more),
 	CHECK_TEST(no_core_dump_waits_for_a_thread),

@@ -3,7 +3,9 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <poll.h>
 #include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -23,11 +25,32 @@
 
 struct found {
 	int socket;
-	pid_t pid;
+	bool shares_root;
 	unsigned long long started_ns;
 };
 
-/* Anybody may take such a name, so the listener's user decides. */
+static bool read_first_line(const char *path, char out[PATH_MAX])
+{
+	FILE *f = fopen(path, "re");
+	bool found = f && fgets(out, PATH_MAX, f);
+
+	if (f)
+		(void)fclose(f);
+	return found;
+}
+
+/* A mount's id belongs to one namespace, and its path starts at the process's root. /proc/PID/root
+ * is unreadable once a process has held a key. */
+static bool shares_root(pid_t pid)
+{
+	char path[32], theirs[PATH_MAX], ours[PATH_MAX];
+
+	snprintf(path, sizeof(path), "/proc/%d/mountinfo", (int)pid);
+	return read_first_line(path, theirs) && read_first_line("/proc/self/mountinfo", ours) &&
+	       strcmp(theirs, ours) == 0;
+}
+
+/* Anybody may take such a name, so the listener's user and root directory decide. */
 static void try_anchor(const struct mount_row *row, unsigned long long started_ns, struct found *best)
 {
 	struct sockaddr_un address;
@@ -35,13 +58,18 @@ static void try_anchor(const struct mount_row *row, unsigned long long started_n
 	socklen_t len = anchor_address(row->device, started_ns, &address), peer_len = sizeof(peer);
 	int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 
-	if (fd >= 0 && connect(fd, (struct sockaddr *)&address, len) == 0 &&
+	if (fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_PASSCRED, &(int){1}, sizeof(int)) == 0 &&
+	    connect(fd, (struct sockaddr *)&address, len) == 0 &&
 	    getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &peer_len) == 0 && peer.uid == row->owner) {
-		anchor_close(&best->socket);
-		*best = (struct found){fd, peer.pid, started_ns};
-	} else {
-		anchor_close(&fd);
+		struct found it = {fd, shares_root(peer.pid), started_ns};
+
+		if (it.shares_root == best->shares_root ? started_ns > best->started_ns
+							: it.shares_root) {
+			fd = best->socket;
+			*best = it;
+		}
 	}
+	anchor_close(&fd);
 }
 
 /* The newest one: an ending mount may have had the same device. */
@@ -54,8 +82,7 @@ static struct found find_anchor(const struct mount_row *row)
 
 	while (f && fgets(line, sizeof(line), f))
 		/* NOLINTNEXTLINE(cert-err34-c): a wrong number only names no socket */
-		if (sscanf(line, LISTENER, &device, &ns) == 2 &&
-		    device == row->device && ns > best.started_ns)
+		if (sscanf(line, LISTENER, &device, &ns) == 2 && device == row->device)
 			try_anchor(row, ns, &best);
 	if (f)
 		(void)fclose(f);
@@ -81,28 +108,35 @@ static int tell_no_anchor(const struct mount_row *row)
 	return cli_error(CLI_FAILED, CANNOT "%s", row->place, m.text);
 }
 
-/* A host can open the root of its container, but not the other way round. */
-static int open_root_of(pid_t pid)
+/* Who has sent the next packet, or 0. The listener's pid may belong to another process by now. */
+static pid_t await_sender(int socket, int wait_ms)
 {
-	char path[32];
-	int fd;
+	union {
+		struct cmsghdr head;
+		char bytes[CMSG_SPACE(sizeof(struct ucred))];
+	} control = {.bytes = {0}};
+	struct msghdr h = {.msg_control = &control, .msg_controllen = sizeof(control)};
+	struct ucred sender = {0};
 
-	snprintf(path, sizeof(path), "/proc/%d/root", (int)pid);
-	fd = open(path, O_PATH | O_CLOEXEC);
-	return fd >= 0 ? fd : open("/", O_PATH | O_CLOEXEC);
+	(void)poll(&(struct pollfd){.fd = socket, .events = POLLIN}, 1, wait_ms);
+	if (recvmsg(socket, &h, MSG_PEEK) >= 0 && control.head.cmsg_type == SCM_CREDENTIALS)
+		memcpy(&sender, control.bytes + CMSG_LEN(0), sizeof(sender));
+	return sender.pid;
 }
 
+/* The descriptors would lead a listener out of its container. Without them, an anchor refuses. */
 static int ask(const struct mount_upgrade *u, const struct found *anchor, uint64_t timeout_ns,
 	       struct anchor_message *out)
 {
 	struct anchor_packet p = {.type = ANCHOR_UPGRADE, .ns = timeout_ns};
 	int wait_ms = timeout_ns ? (int)u64_min(timeout_ns / NS_PER_MS, INT_MAX) : -1;
-	int fds[] = {anchor_own_program(), open_root_of(anchor->pid), -1};
-	int err = anchor_receive(anchor->socket, wait_ms, out);
+	int fds[] = {anchor_own_program(), open("/", O_PATH | O_CLOEXEC), -1};
+	bool trusted = shares_root(await_sender(anchor->socket, wait_ms));
+	int err = anchor_receive(anchor->socket, 0, out);
 
 	p.flags = (u->force ? ANCHOR_FORCE : 0) | (u->if_changed ? ANCHOR_IF_CHANGED : 0);
-	if (!err)
-		(void)anchor_send(anchor->socket, &p, NULL, fds); /* a refusal may wait already */
+	if (!err) /* a refusal may wait already */
+		(void)anchor_send(anchor->socket, &p, NULL, trusted ? fds : NULL);
 	anchor_close(&fds[0]);
 	anchor_close(&fds[1]);
 	while (!err && out->packet.type != ANCHOR_RESULT)

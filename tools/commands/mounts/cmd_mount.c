@@ -244,6 +244,21 @@ static void die_of(int signum)
 	(void)raise(signum);
 }
 
+/* A server must not start with a standard descriptor closed: its own files would take the number. */
+static int keep_from_servers(int fd)
+{
+	int moved = fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+	int null = fd <= STDERR_FILENO ? open("/dev/null", O_RDWR) : -1;
+
+	if (null < 0) {
+		close(fd);
+	} else if (null != fd) {
+		dup2(null, fd);
+		close(null);
+	}
+	return moved;
+}
+
 /* Running anchors give this command line to all later versions. */
 static int run_anchor(struct mount_args *a, const char *endpoints, struct msg *m)
 {
@@ -275,7 +290,7 @@ static int run_anchor(struct mount_args *a, const char *endpoints, struct msg *m
 	*more++ = a->source;
 	*more = a->mountpoint;
 	if (a->ready_fd >= 0)
-		(void)fcntl(a->ready_fd, F_SETFD, FD_CLOEXEC);
+		a->ready_fd = keep_from_servers(a->ready_fd);
 	p.program = anchor_own_program();
 	if (p.program < 0)
 		return msg_set(m, ERR_IO, "cannot open this program's file: %s", strerror(errno));

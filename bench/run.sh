@@ -353,7 +353,7 @@ done
 need_binary
 T=$(mktemp -d "${WORK:-${TMPDIR:-/tmp}}/paxfs-bench.XXXXXX") || exit 1
 T=$(realpath "$T")
-export PAXFS_KEY_DIR=$T/keys PAXFS_CACHE_DIR=$T/cache
+export PAXFS_KEY_DIR=$T/keys PAXFS_CACHE_DIR=$T/cache PAXFS_CRASH_FILE=$T/server.crashed
 trap cleanup EXIT
 trap 'exit 1' INT TERM
 mkdir -p "$OUT" || exit 1
@@ -382,4 +382,5 @@ for s in "${sections[@]}"; do
 	size) section_size ;;
 	esac
 done
+[ ! -e "$PAXFS_CRASH_FILE" ] || problem "a mount's server has crashed"
 exit $failed

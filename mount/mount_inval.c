@@ -4,8 +4,10 @@
  * answer those READs and WRITEs meanwhile. That can take as long as a majority is down. So each
  * call gets a thread, and none waits for another's.
  */
+#include <fcntl.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -36,12 +38,15 @@ struct mount_inval {
 
 static atomic_uint working; /* threads of all pools */
 static atomic_bool faulted;
+static const char *crash_file; /* tells tests of a crash that the successor would hide */
 
 /* A core dump waits for all threads, and the kernel may hold one until the loop answers a request. The
  * process would neither serve nor die. */
 static void on_fault(int signum)
 {
 	faulted = true;
+	if (crash_file)
+		close(open(crash_file, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644));
 	(void)raise(working > 0 ? SIGKILL : signum);
 }
 
@@ -52,6 +57,7 @@ void mount_die_at_faults(void)
 	struct sigaction act = {.sa_handler = on_fault, .sa_flags = (int)SA_RESETHAND | SA_ONSTACK}, was;
 	stack_t present;
 
+	crash_file = secure_getenv("PAXFS_CRASH_FILE");
 	if (sigaltstack(NULL, &present) == 0 && (present.ss_flags & SS_DISABLE))
 		(void)sigaltstack(&(stack_t){.ss_sp = stack, .ss_size = sizeof(stack)}, NULL);
 	for (size_t i = 0; i < sizeof(faults) / sizeof(faults[0]); i++)

@@ -71,5 +71,6 @@ else
 fi
 bound_begin && probe view "$T/view/view" && bound_commit || failed=$((failed + 1))
 exec 7>&-
+no_server_crashed || failed=$((failed + 1))
 echo "$passed passed, $failed failed"
 [ $failed -eq 0 ]

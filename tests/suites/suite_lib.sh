@@ -133,6 +133,7 @@ run_suite() {
 		passed=$((passed + mode_passed))
 		failed=$((failed + mode_failed))
 	}
+	no_server_crashed || failed=$((failed + 1))
 	[ $failed -eq 0 ] || tell_processes
 	echo "$passed passed, $failed failed"
 	[ $failed -eq 0 ]

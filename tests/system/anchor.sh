@@ -89,6 +89,42 @@ test_a_new_program_that_cannot_start() {
 	still_works
 	[ "$(server_of $ANCHOR)" = "$server" ]
 }
+test_a_listener_in_a_container_gets_nothing() {
+	begin
+	cat >listen.pl <<-'END'
+		socket S, AF_UNIX, SOCK_SEQPACKET, 0;
+		bind S, pack_sockaddr_un sprintf "\0paxfs-anchor/%d/%d", (stat shift)[0], 1 << 62 or die $!;
+		listen S, 1 and open STDIN, "<&S" or die $!;
+		exit !!system qw(unshare -m perl greet.pl);
+	END
+	cat >greet.pl <<-'END'
+		alarm 60;
+		$SIG{PIPE} = "IGNORE";
+		open F, ">listens" and accept C, STDIN or die $!;
+		syswrite C, "\0" x 1064;
+		vec($readable, fileno C, 1) = 1;
+		select $readable, undef, undef, undef;
+		open F, "/proc/self/fdinfo/" . fileno C;
+		exit !grep /^scm_fds: 0/, <F>;
+	END
+	for box in env 'unshare -m'; do # with env, its socket names a process outside, as after a pid's reuse
+		rm -f listens
+		$box perl -MSocket listen.pl "$MNT" 3>&- &
+		until_true 60 test -e listens
+		px mount --upgrade "$MNT" || [ "$box" = env ]
+		wait $! || die "the listener has got descriptors"
+	done
+}
+test_readiness_on_standard_error() { # no log line may land in the shared state
+	reset
+	"$PAXFS" mount -f -o keyfile=mount.key --ready-fd 2 "$EP" "$MNT" 2>ready 3>&- &
+	ANCHOR=$!
+	remember mount $ANCHOR
+	until_true 60 test -s ready
+	px mount --upgrade "$MNT"
+	kill $ANCHOR
+	ends_with 0 $ANCHOR
+}
 
 # ---- deaths ----
 
@@ -148,6 +184,7 @@ test_the_third_crash_aborts() {
 	begin
 	for signal in SEGV ABRT; do
 		crash $signal
+		exits 1 'has crashed' no_server_crashed
 		still_works
 	done
 	crash

@@ -31,11 +31,13 @@ close_cleanup() {
 nodes() { for n in 1 2 3; do kill_node $n "$1"; done; }
 close_signal() { [ -s "$T/close.status" ] || signal_now "$1" "$(cat "$T/close.pid")" 2>/dev/null || true; }
 close_status() { until_true 60 test -s "$T/close.status" && cat "$T/close.status"; }
+port_is_free() { [ -z "$(ss -Hltn "src $METRICS")" ]; }
 close_mount() { # close_mount [MORE_OPTIONS]: replaces the mount at $C
 	if [ -f "$T/close.pid" ]; then
 		close_signal TERM
 		close_signal CONT
 		close_status >/dev/null
+		until_true 20 port_is_free # a killed anchor ends before its server
 	fi
 	unmount_quietly "$C"
 	rm -f "$T/close.pid" "$T/close.status"

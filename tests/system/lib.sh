@@ -13,6 +13,7 @@ PROG=${PROG:?set by run.sh}
 T=$(mktemp -d "${TMPDIR:-/tmp}/paxfs-test.XXXXXX")
 export PAXFS_CACHE_DIR=$T/cache PAXFS_KEY_DIR=$T/keys
 unset PAXFS_KEY_FILE
+export PAXFS_CRASH_FILE=$T/server.crashed ASAN_OPTIONS=abort_on_error=1:${ASAN_OPTIONS:-}
 MNT=$T/mnt
 MNT2=$T/mnt2
 passed=0
@@ -66,11 +67,25 @@ node_pid() { cut -d' ' -f1 "$T/data/n$1.pid"; }
 mount_pid() { cut -d' ' -f1 "$T/data/mount.pid"; }
 gone() { ! kill -0 "$1" 2>/dev/null; }
 # The pid of a mount is that of its anchor. Nodes and released mounts are their own servers.
-server_of() { pgrep -nxP "$1" paxfs-server || echo "$1"; }
+server_of() { local server && find_server "$1" && echo "$server"; }
+find_server() { # sets `server`. It starts no process, because a kill must come before the mount's next batch
+	local children=() child name
+	server=$1
+	if [ -e "/proc/$1/task/$1/children" ]; then
+		read -r -a children <"/proc/$1/task/$1/children" || true
+	else
+		mapfile -t children < <(pgrep -nxP "$1" paxfs-server)
+	fi
+	for child in "${children[@]}"; do
+		if read -r name 2>/dev/null <"/proc/$child/comm" && [ "$name" = paxfs-server ]; then server=$child; fi
+	done
+}
+# Since the last call. The anchor replaces a server that has failed a check, so programs may notice nothing.
+no_server_crashed() { [ ! -e "$PAXFS_CRASH_FILE" ] || { rm "$PAXFS_CRASH_FILE" && die "a mount's server has crashed"; }; }
 # The server follows its anchor's SIGSTOP or SIGKILL only a moment later. SIGCONT to the anchor wakes both.
 signal_now() { # signal_now SIGNAL PID
 	local server=$2
-	[[ $1 != STOP && $1 != KILL ]] || server=$(server_of "$2")
+	[[ $1 != STOP && $1 != KILL ]] || find_server "$2"
 	kill "-$1" "$2" || return
 	[ "$server" = "$2" ] || kill "-$1" "$server" 2>/dev/null || true
 }
@@ -212,6 +227,7 @@ run_tests() {
 			"$name"
 		) >"$log" 2>&1
 		rc=$?
+		no_server_crashed 2>>"$log" || rc=1
 		if [ $rc -eq 0 ] && [ -e "$T/skip.reason" ]; then
 			skipped=$((skipped + 1))
 			echo "  skip  ${0##*/}: ${name#test_}: $(<"$T/skip.reason")"

@@ -211,6 +211,7 @@ test_a_thread_outlives_its_server() {
 		until_true 10 gone "$old"
 		hear ok unmap a
 	done
+	rm "$PAXFS_CRASH_FILE"
 	player_end
 }
 

@@ -30,7 +30,7 @@ tls_threads() { # tls_threads LEADER: a line "role thread nanoseconds" for each 
 		[ "$pid" != "${access_pids[$1 - 1]}" ] || role=leader
 		[ "$pid" != "$tls_mount_pid" ] || role=mount pid=$(pgrep -nxP "$pid" paxfs-server || echo "$pid")
 		for thread in /proc/"$pid"/task/*; do
-			read -r ns _ <"$thread/schedstat" && echo "$role ${thread##*/} $ns"
+			if read -r ns _ <"$thread/schedstat"; then echo "$role ${thread##*/} $ns"; fi
 		done
 	done
 }

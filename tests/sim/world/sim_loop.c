@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "net/loop_parts.h"
 #include "net/loop_private.h"
+#include "net/stream.h"
 #include "tests/sim/world/sim_internal.h"
 
 #define TURN_MIN_NS	500u		    /* a turn takes so long at least, */
@@ -305,4 +306,11 @@ void loop_async_free(struct loop_async *a)
 	if (a->pending)
 		a->pending->async = NULL;
 	mem_free(a);
+}
+
+void stream_give(struct stream *s, struct buf *b)
+{
+	(void)s;
+	(void)b;
+	CHECK(!"simulated loops have no workers");
 }

@@ -544,13 +544,6 @@ void stream_write(struct stream *s, const struct slice *parts, unsigned n)
 	hub_queue(s->hub, &s->item);
 }
 
-void stream_give(struct stream *s, struct buf *b)
-{
-	(void)s;
-	(void)b;
-	CHECK(!"simulated loops have no workers");
-}
-
 void stream_close(struct stream *s)
 {
 	struct pipe *p = s->pipe;

@@ -44,13 +44,27 @@ static const struct fuse_in_header *head_of(const struct mount_request *r)
 	return r->buf.mem;
 }
 
+/* A drop waits for one page after the other, so it would need a round for each. */
+static bool moves_awaited_pages(const struct mount_request *r)
+{
+	const struct fuse_in_header *h = head_of(r);
+	const struct fuse_read_in *fill = (const void *)(h + 1);
+	const struct fuse_write_in *back = (const void *)(h + 1);
+	const struct mount_pages *p = mount__pages_of(r->mount, h->nodeid);
+
+	if (!p || (p->asked == p->done && p->syncs == 0))
+		return false;
+	return (h->opcode == FUSE_READ && !(fill->read_flags & FUSE_READ_LOCKOWNER)) ||
+	       (h->opcode == FUSE_WRITE && back->write_flags & FUSE_WRITE_CACHE);
+}
+
 /* An INTERRUPT stays behind its request. */
 static bool must_wait(const struct mount_request *r)
 {
 	const struct fuse_in_header *h = head_of(r);
 	const struct mount_request *other;
 
-	if (h->opcode == FUSE_FORGET || h->opcode == FUSE_BATCH_FORGET)
+	if (h->opcode == FUSE_FORGET || h->opcode == FUSE_BATCH_FORGET || moves_awaited_pages(r))
 		return false;
 	if (h->opcode != FUSE_INTERRUPT)
 		return tgkill(getpid(), (pid_t)h->pid, 0) != 0;
@@ -98,8 +112,8 @@ void mount__unpause(struct mount *mt)
 	if (!mt->pause.parking)
 		return;
 	mt->pause.parking = false;
-	LIST_FOREACH(p, &mt->pages.all, link) /* for their keepers */
-		fiber_cond_broadcast(&p->progress);
+	LIST_FOREACH(p, &mt->pages.all, link)
+		mount__keep_resume(p);
 }
 
 static bool has_jobs(const struct mount *mt)

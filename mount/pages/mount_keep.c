@@ -44,9 +44,20 @@ static void catch_up(struct mount_pages *p)
 	/* Other mounts' writes must not keep an upgrade from coming to rest. */
 	while (p->mount->pause.parking && may_wait(p))
 		(void)fiber_cond_wait(&p->progress, FIBER_NO_DEADLINE);
+	p->behind = p->mount->pause.parking;
+	if (p->behind)
+		return;
 	ticket = mount__refresh_ask(p);
 	while (p->done < ticket && may_wait(p))
 		(void)fiber_cond_wait(&p->progress, FIBER_NO_DEADLINE);
+}
+
+void mount__keep_resume(struct mount_pages *p)
+{
+	if (p->behind)
+		(void)mount__refresh_ask(p);
+	p->behind = false;
+	fiber_cond_broadcast(&p->progress);
 }
 
 static void keeper_main(void *arg)

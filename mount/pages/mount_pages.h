@@ -85,6 +85,7 @@ struct mount_pages {
 	/* mount_keep.c */
 	enum { WATCH_NONE, WATCH_YOUNG, WATCH_STARTING, WATCH_ON } watch;
 	bool kept;	      /* the keeper's fiber exists */
+	bool behind;	      /* the pause of an upgrade has put a refresh off */
 	struct fiber *keeper; /* NULL until that fiber runs */
 	uint64_t watch_ns;    /* when it became YOUNG, or STARTING */
 	TAILQ_ENTRY(mount_pages) keep_link;
@@ -204,6 +205,7 @@ void mount__keep_soon(struct mount_pages *p);
 int mount__keep_now(struct mount_pages *p); /* returns when the watch stands; ERR_INTERRUPTED */
 void mount__keep_written(struct mount_pages *p); /* by this mount */
 void mount__keep_end(struct mount_pages *p);
+void mount__keep_resume(struct mount_pages *p); /* after a pause that has not saved */
 void mount__keep_hurry(void *mount); /* starts those that would start soon */
 
 /* ---- mount_io.c ---- */

@@ -345,6 +345,37 @@ test_a_refresh_needs_a_parked_read() { # an append must drop the page that a fau
 	shows ab
 	player_end
 }
+test_a_refresh_writes_many_pages_back() { # the kernel sends each page after the last one's answer
+	remount rw
+	trap 'touch "$T/stop"' EXIT
+	truncate -s 1M "$MNT/dirty"
+	begin dirty steady dirty "$MNT2/dirty"
+	begin append steady append "$MNT/dirty"
+	for _ in {1..8}; do upgrade; done
+	finish
+	seq "$(rounds_of append)" | cmp -i 0:1M - "$MNT/dirty"
+	note "the longest round took $(longest_of dirty) ms"
+}
+test_it_carries_what_a_crash_has_left() {
+	local server
+	remount rw
+	mkdir "$MNT2/removed"
+	channel "$MNT2"
+	view_begin
+	exec 5<>"$MNT2/locked" 6<"$V" 8<"$MNT2/removed" 9<"$MNT2/.paxfs/snapshots/first/past"
+	flock 5
+	rmdir "$MNT2/removed"
+	kill -KILL "$(server_of "$ANCHOR")"
+	ls "$MNT2/.paxfs/snapshots/first"
+	upgrade
+	server=$(server_of "$ANCHOR")
+	if echo late >&5 || send list || head -c 1 <&9; then die "a lost descriptor works"; fi
+	is "$(stat -L -c %h /dev/fd/8)" 0
+	exec 5>&- 6<&- 7>&- 8<&- 9<&-
+	until_true 10 cat "$MNT2/locked"
+	is "$(server_of "$ANCHOR")" "$server"
+	until_true 90 "$PAXFS" fsck # the successor goes on with the cleanup
+}
 test_sigterm_ends_the_wait() {
 	remount rw
 	begin_upgrade

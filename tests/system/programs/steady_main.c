@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #define REST_US	   5000
+#define PAGES	   100
 #define MUST(what) must(what, #what)
 
 static const char *path;
@@ -58,6 +59,21 @@ static void count(void)
 	usleep(REST_US / 5);
 	*counter = seen + 1;
 	MUST(lockf(fd, F_ULOCK, 0) == 0);
+}
+
+/* Keeps the first pages of a mapping dirty. */
+static void dirty(void)
+{
+	static volatile long (*pages)[4096 / sizeof(long)];
+
+	open_once(O_RDWR);
+	if (rounds == 1)
+		pages = mmap(NULL, PAGES * sizeof(*pages), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+	MUST(pages != MAP_FAILED);
+	for (int i = PAGES - 1; i >= 0; i--) {
+		MUST(pages[i][0] == rounds - 1);
+		pages[i][0] = rounds;
+	}
 }
 
 static long read_uncached(void)
@@ -183,13 +199,13 @@ int main(int argc, char **argv)
 		const char *name;
 		void (*work)(void);
 	} works[] = {{"append", append}, {"count", count}, {"deleted", deleted}, {"reread", reread},
-		     {"list", list},	 {"names", names}, {"crowd", crowd}};
+		     {"list", list},	 {"names", names}, {"crowd", crowd},     {"dirty", dirty}};
 
 	for (size_t i = 0; argc == 4 && i < sizeof(works) / sizeof(works[0]); i++) {
 		path = argv[2];
 		if (strcmp(argv[1], works[i].name) == 0)
 			return repeat(works[i].work, argv[3]);
 	}
-	fprintf(stderr, "usage: steady append|count|deleted|reread|list|names|crowd PATH STOP\n");
+	fprintf(stderr, "usage: steady append|count|deleted|reread|list|names|crowd|dirty PATH STOP\n");
 	return 2;
 }

@@ -23,6 +23,7 @@
 #define HANDOVER_CHUNK_SLOTS   120u
 #define HANDOVER_CHUNK_HANDLES 2048u
 #define HANDOVER_NAMES	       256u
+#define HANDOVER_MAPPED	       4096u
 #define HANDOVER_VIEW_SLOTS    4096u
 
 enum handover_phase {
@@ -46,6 +47,10 @@ struct handover_slot {
 	/* As the kernel sent it. The slot is free if its `unique` is 0. */
 	uint64_t request[HANDOVER_REQUEST_BYTES / sizeof(uint64_t)];
 	_Atomic uint64_t repeated; /* the `unique` that last ran again after a crash */
+};
+
+struct handover_mapped { /* the kernel's pages of a file miss no change up to this data version */
+	_Atomic uint64_t ino, version;
 };
 
 struct handover_chunk {
@@ -80,6 +85,7 @@ struct handover_head {
 	uint64_t last_view, last_node;		    /* no successor gives these ids again */
 	uint64_t view_lookups[HANDOVER_VIEW_SLOTS]; /* the kernel's references to each range of ids */
 	int32_t name_threads[HANDOVER_NAMES];	    /* mount_names.c */
+	struct handover_mapped mapped[HANDOVER_MAPPED]; /* by number; a collision forgets the other */
 };
 
 struct handover_state { /* one process's mapping */

@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "mount/handover/handover_state.h"
 #include "mount/views/mount_views.h"
 
 #define IMPOSED_NS (20 * NS_PER_MS) /* by then, the kernel has probably taken an answer */
@@ -110,6 +111,7 @@ void mount__pages_changed(struct mount_pages *p, uint64_t end)
 {
 	p->changed = ++p->mount->pages.changes;
 	p->inode->size_max = u64_max(p->inode->size_max, end);
+	mount__pages_share(p);
 	mount__keep_written(p);
 }
 
@@ -345,6 +347,7 @@ static void begin_reading(struct mount_pages *p, const struct fuse_file_info *fi
 	p->reads_pages |= !fi->direct_io;
 	if (writes && p->inode->uncopied)
 		mount__refresh_mark(p, MOUNT_WHOLE_FILE);
+	mount__pages_share(p);
 	if (p->watch <= WATCH_YOUNG && fs_is_leased(p->fs, p->ino))
 		mount__keep_soon(p);
 	else
@@ -430,6 +433,25 @@ void mount__pages_settle(struct mount_pages *p)
 
 /* ---- in a successor ---- */
 
+static struct handover_mapped *shared_of(const struct mount *mt, fs_ino ino)
+{
+	return &mt->state->head->mapped[ino % HANDOVER_MAPPED];
+}
+
+void mount__pages_share(const struct mount_pages *p)
+{
+	struct handover_mapped *m;
+
+	if (p->mappers == 0 || p->stale.to != 0 || p->dropping || mount__pages_in_view(p))
+		return;
+	m = shared_of(p->mount, p->ino);
+	if (m->ino != p->ino) {
+		m->version = 0;
+		m->ino = p->ino;
+	}
+	m->version = p->inode->version;
+}
+
 void mount__pages_reopen(struct mount *mt, fs_ino ino, int flags)
 {
 	struct mount_inode *e = mount__inode_get(mt->inodes, ino);
@@ -451,6 +473,8 @@ void mount__pages_inherit(struct mount *mt, fs_ino ino, int flags)
 	e->lookups = 1; /* or more, which the last FORGET returns at once */
 	e->mtime_ns = NO_MTIME;
 	mount__pages_reopen(mt, ino, flags);
+	e->pages->inherited = e->pages->mappers > 0;
+	e->pages->inherited_version = shared_of(mt, ino)->ino == ino ? shared_of(mt, ino)->version : 0;
 }
 
 void mount__pages_doubt(struct mount *mt)

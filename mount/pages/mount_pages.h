@@ -67,6 +67,10 @@ struct mount_pages {
 	pid_t cutter;	     /* the thread of a program that has got a smaller size; or 0 */
 	uint64_t buffered;   /* arrivals and answers of buffered writes: odd during one */
 
+	/* After a crash, until all pages were dropped once: they have no copies. */
+	bool inherited;
+	uint64_t inherited_version; /* that they show; 0: unknown */
+
 	/* mount_sync.c */
 	uint32_t syncs; /* under way */
 	int sync_err;	/* that the kernel would have reported at the next close */
@@ -112,6 +116,7 @@ void mount__pages_release(struct mount *mt);
 void mount__pages_inherit(struct mount *mt, fs_ino ino, int flags);
 void mount__pages_doubt(struct mount *mt);
 void mount__pages_reopen(struct mount *mt, fs_ino ino, int flags); /* only counts the descriptor */
+void mount__pages_share(const struct mount_pages *p); /* their version, with a successor */
 void mount__pages_imposed(struct mount_pages *p); /* a caller is about to set the kernel's size */
 struct mount_pages *mount__pages_of(struct mount *mt, uint64_t id); /* NULL: it is not open */
 /* From an operation: the same for an inode of its tree. Files of snapshots have none. */

@@ -101,7 +101,8 @@ static void drop_stale(struct mount_pages *p)
 		if (p->mappers > 0)
 			mount__refresh_drain(p);
 	}
-	p->dropping = false;
+	p->dropping = p->inherited = false;
+	mount__pages_share(p);
 }
 
 /* A write-back just before the raise may have zeroed the new bytes in the old last page. */

@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/u64.h"
+#include "fs/handover/fs_handover.h"
 #include "mount/pages/mount_pages.h"
 
 #define COPY_SIZE MOUNT_COPY_SIZE
@@ -197,12 +198,30 @@ void mount__hole_clear(struct mount_pages *p, struct mount_range hole, struct mo
 
 /* ---- writing ---- */
 
+/* Pages without copies would undo another mount's change. Then their stores are lost instead, like
+ * a write-back that was in flight at the crash. */
+static int write_inherited(struct mount_pages *p, struct fs_file *f, uint64_t offset,
+			   struct slice data, struct fs_write_how how, uint64_t *end)
+{
+	int err;
+
+	how.if_version = p->inherited_version + fs_writes_here(p->fs, p->ino);
+	err = p->inherited_version ? fs_write_how(f, offset, data, &how, end) : ERR_CONDITION;
+	if (err != ERR_CONDITION)
+		return err;
+	fs_file_fence(f);
+	p->flush = true;
+	(void)mount__refresh_ask(p);
+	return ERR_LOCK_LOST;
+}
+
 static int write_within(struct mount_pages *p, struct fs_file *f, uint64_t offset,
 			struct slice data, const struct fs_write_how *how)
 {
 	struct mount_inode *e = p->inode;
 	uint64_t end = offset;
-	int err = fs_write_how(f, offset, data, how, &end);
+	int err = p->inherited ? write_inherited(p, f, offset, data, *how, &end)
+			       : fs_write_how(f, offset, data, how, &end);
 
 	if (err && err != ERR_CONDITION)
 		e->version = 0;
@@ -254,7 +273,7 @@ int mount__write_back(struct mount_pages *p, struct fs_file *f, uint64_t offset,
 	data = without_padding(p, offset, data);
 	note_padding(p, offset + data.len);
 	scattered = is_scattered(p, offset, data);
-	if (scattered) /* no other write may count the version up */
+	if (scattered || p->inherited) /* no other write may count the version up */
 		t.range = MOUNT_WHOLE_FILE;
 	err = mount__transfer_begin(p, &t);
 	if (!err)

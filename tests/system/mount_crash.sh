@@ -77,6 +77,7 @@ test_open_files_go_on() {
 			hear ok write $key 0 "no$round"
 			hear "ok no$round-$key" read $key 0 9
 		done
+		hear ok fsync d
 		touch "made$round"
 	done
 	hear 'ok new-d' peek d 5
@@ -212,6 +213,25 @@ test_a_thread_outlives_its_server() {
 		hear ok unmap a
 	done
 	rm "$PAXFS_CRASH_FILE"
+	player_end
+}
+
+test_a_dirty_page_undoes_no_write() {
+	begin
+	player_start
+	for key in a b; do
+		hear ok open $key "$M/page-$key"
+		hear ok fill $key 4
+		hear ok write $key 0 old-old
+		hear ok poke $key own
+	done
+	kill -STOP "$(server_of "$ANCHOR")"
+	printf new | dd of="$MNT/page-a" bs=4 seek=1 conv=notrunc
+	crash
+	ask fsync a
+	[[ $got:$(head -c 7 "$MNT/page-a") == @(EIO:old|*:own)-new ]] # the kernel may write back early
+	hear ok fsync b
+	[ "$(head -c 7 "$MNT/page-b")" = own-old ]
 	player_end
 }
 

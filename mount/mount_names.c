@@ -51,8 +51,10 @@ struct mount_notes {
 	struct fiber_cond hurry, progress;
 };
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): n is the name of a new variable */
 #define FOR_EACH_NOTE(n, notes) \
 	for (struct note *n = (notes)->all; n < (notes)->all + (notes)->top; n++)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 /* ---- the life of a note ---- */
 

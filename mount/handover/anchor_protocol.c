@@ -112,7 +112,9 @@ static pthread_mutex_t *map_mutex(int fd)
 {
 	void *p = mmap(NULL, sizeof(pthread_mutex_t), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
 
-	return p == MAP_FAILED ? NULL : p;
+	if (p == MAP_FAILED)
+		return NULL;
+	return p;
 }
 
 int anchor_lifeline_new(void)

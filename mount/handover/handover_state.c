@@ -122,7 +122,7 @@ int handover_state_lock(struct handover_state *s)
 
 void handover_state_unlock(struct handover_state *s)
 {
-	if (s->locked)
+	if (s->head && s->locked)
 		pthread_mutex_unlock(&s->head->lock.mutex);
 	s->locked = false;
 }

@@ -15,6 +15,7 @@
 
 #define AGAIN_NS (100 * NS_PER_MS)
 
+/* NOLINTNEXTLINE(bugprone-macro-parentheses): h is the name of a new variable */
 #define EACH_HANDLE(h, mt) for (struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;)
 
 struct losses {

@@ -80,7 +80,7 @@ void mount__inode_carry(struct carrier *c, struct mount_inode *e)
 	carry_u64(c, &e->version);
 	carry_u64(c, &e->size_min);
 	carry_u64(c, &e->size_max);
-	carry_i64(c, &e->mtime_ns);
+	carry_i64(c, &e->mtime_ns); /* of a directory: name_hash and settled_s, in its union */
 	carry_u32(c, &e->mode);
 	carry_u32(c, &e->uid);
 	carry_u32(c, &e->gid);

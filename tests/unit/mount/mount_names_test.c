@@ -33,7 +33,7 @@ static struct world {
 
 WRAP(int, clock_gettime, UNUSED clockid_t id, struct timespec *t)
 {
-	*t = (struct timespec){fe.now_ns / NS_PER_S, fe.now_ns % NS_PER_S};
+	*t = (struct timespec){(time_t)(fe.now_ns / NS_PER_S), (long)(fe.now_ns % NS_PER_S)};
 	return 0;
 }
 

@@ -33,7 +33,9 @@ static void *map_part(int fd, off_t at)
 	if (fstat(fd, &st) != 0 || st.st_size < at + HANDOVER_PART_BYTES)
 		return NULL;
 	part = mmap(NULL, HANDOVER_PART_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, fd, at);
-	return part == MAP_FAILED ? NULL : part;
+	if (part == MAP_FAILED)
+		return NULL;
+	return part;
 }
 
 static int map_chunks(struct handover_state *s, uint32_t count)

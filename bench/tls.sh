@@ -25,7 +25,7 @@ tls_leader() { "$PAXFS" groups -o json | jq '.groups[1].leader'; }
 tls_threads() { # tls_threads LEADER: a line "role thread nanoseconds" for each thread
 	local pid role thread ns
 
-	for pid in "${access_pids[@]}" "$tls_mount_pid"; do
+	for pid in "${access_pids[@]:?}" "$tls_mount_pid"; do
 		role=follower
 		[ "$pid" != "${access_pids[$1 - 1]}" ] || role=leader
 		[ "$pid" != "$tls_mount_pid" ] || role=mount pid=$(pgrep -nxP "$pid" paxfs-server || echo "$pid")

@@ -46,8 +46,10 @@ int anchor_own_program(void)
 {
 	int fd = open("/proc/self/exe", O_PATH | O_CLOEXEC);
 
+	if (fd != -1)
+		return fd;
 	/* NOLINTNEXTLINE(performance-no-int-to-ptr) */
-	return fd >= 0 ? fd : open((const char *)getauxval(AT_EXECFN), O_PATH | O_CLOEXEC);
+	return open((const char *)getauxval(AT_EXECFN), O_PATH | O_CLOEXEC);
 }
 
 /* ---- servers ---- */

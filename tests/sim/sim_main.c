@@ -559,8 +559,10 @@ static unsigned complain_of_claims(const struct sim_result *s)
 {
 	unsigned missing = 0;
 
-	for (unsigned i = 0; i < SIM_FSYNC_PARTS; i++) { /* old generations lack the rest */
+	for (unsigned i = 0; i <= SIM_FSYNC_BLIND; i++) {
 		if (s->fsync[i] || (i >= SIM_FSYNC_DEFERS && !s->fsync[SIM_FSYNC_DEFERS]))
+			continue;
+		if (i >= SIM_FSYNC_REAPED && !s->fsync[SIM_FSYNC_PARTS]) /* an old generation */
 			continue;
 		printf("FAILED: no %s\n", fsync_texts[i]);
 		missing++;

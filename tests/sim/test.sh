@@ -80,7 +80,7 @@ run --generation 1 --seeds 12 --jobs "$JOBS"
 echo "attacks on leases"
 batch 10 --load leases --seconds 60
 echo "all steps of claims, cells and shards, with few other features in their way"
-run --generation 7 --load fsync --members fixed --all-steps --from $((1 << 47)) --seeds 24 --seconds 2 --jobs "$JOBS"
+run --generation 12 --load fsync --members fixed --all-steps --from $((1 << 47)) --seeds 24 --seconds 2 --jobs "$JOBS"
 run --generation 1 --cells --all-steps --seeds 12 --seconds 10 --jobs "$JOBS"
 run --generation 1 --shards --snapshots --members fixed --all-steps --seeds 34 --seconds 8 --jobs "$JOBS"
 echo "cache=fsync without deferred expiry"

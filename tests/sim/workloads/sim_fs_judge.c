@@ -773,7 +773,7 @@ static void judge_left(uint64_t ino)
 {
 	const struct fsim_inode *i = fsim__inode(ino);
 
-	if (!i && lies_apart(ino))
+	if (!i && (lies_apart(ino) || ysim_temporary_may_remain(ino)))
 		return;
 	if (!i)
 		sim_violation("%llx waits to be removed, and is no inode", (unsigned long long)ino);

@@ -28,6 +28,7 @@ void ysim_silence_all(uint64_t ns);
 /* ---- sim_fsync_saves.c: files whose state shows which calls the store has ---- */
 int ysim_make_first(struct fsim_worker *w);
 void ysim_save(struct fsim_worker *w);
+bool ysim_temporary_may_remain(uint64_t ino); /* it is one, and its mount did not end well */
 void ysim_look(struct fsim_worker *w);
 void ysim_read_all(struct fs *fs); /* from the last mount */
 

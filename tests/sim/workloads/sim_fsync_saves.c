@@ -17,6 +17,8 @@ static struct save {
 	char first[16], second[16], last[16]; /* names: RENAME turns the second one into the last */
 	unsigned begun;			      /* a bit for each step */
 	size_t events[STEPS];
+	fs_ino temporary; /* the file that followed it */
+	uint32_t temporary_mount;
 } saves[SAVES_MAX];
 
 static uint32_t save_count;
@@ -105,7 +107,7 @@ static int call_unrecorded(struct fsim_worker *w, const struct save *s, enum ste
 }
 
 /* No other mount sees it, so its orphan may go at once. The final fsck finds any remains. */
-static void use_temporary(struct fsim_worker *w, const struct save *of)
+static void use_temporary(struct fsim_worker *w, struct save *of)
 {
 	struct save s = {.from = of->from};
 	struct fs_file *f = NULL;
@@ -113,12 +115,23 @@ static void use_temporary(struct fsim_worker *w, const struct save *of)
 
 	snprintf(s.first, sizeof(s.first), "x%u", (unsigned)(of - saves));
 	err = call_unrecorded(w, &s, CREATE, &f);
-	if (!err)
+	if (!err) {
+		of->temporary = fs_file_ino(f);
+		of->temporary_mount = w->m->incarnation;
 		err = call_unrecorded(w, &s, WRITE, &f);
+	}
 	if (f)
 		fs_file_close(f);
 	if (!err)
 		(void)call_unrecorded(w, &s, UNLINK, &f);
+}
+
+bool ysim_temporary_may_remain(uint64_t ino)
+{
+	for (uint32_t i = 0; i < save_count; i++)
+		if (saves[i].temporary == ino)
+			return fsim__left_hastily(saves[i].temporary_mount);
+	return false;
 }
 
 void ysim_save(struct fsim_worker *w)

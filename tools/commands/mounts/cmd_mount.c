@@ -334,7 +334,7 @@ static _Noreturn void background_child(struct mount_args *a, const char *endpoin
 	a->ready_fd = report;
 	err = run_anchor(a, endpoints, &m);
 	if (err && a->ready_fd >= 0)
-		dprintf(report, "%d %s\n", err, m.text[0] ? m.text : err_text(err));
+		dprintf(a->ready_fd, "%d %s\n", err, m.text[0] ? m.text : err_text(err));
 	else if (err)
 		log_error(LOG_NAME, m.text[0] ? m.text : err_text(err));
 	_exit(err ? CLI_FAILED : CLI_OK);

@@ -223,13 +223,14 @@ test_a_new_disk() {
 	is_whole
 }
 test_an_upgrade() {
-	local before
+	local before list_children='pgrep -aP $(systemctl show -P MainPID paxfs-mount@srv)'
 	dpkg-deb -R "$DEB" "$T/next"
 	sed -i 's/^Version: .*/&+next/' "$T/next/DEBIAN/control"
 	sed -i 's/^Description=.*/& next/' "$T"/next/usr/lib/systemd/system/*.service
 	for m in n2 web; do dpkg-deb -Znone -b "$T/next" "$T/$m/fs/root/paxfs_next.deb"; done
-	before=$(on web pgrep paxfs)
-	[ "$(on web 'systemctl reload paxfs-mount@srv; pgrep paxfs')" = "$before" ]
+	before=$(on web "$list_children")
+	on web systemctl reload paxfs-mount@srv
+	diff <(echo "$before") <(on web "$list_children")
 	follow 'Upgrade the package'
 	on web 'readlink /proc/$(pgrep -nP $(systemctl show -P MainPID paxfs-mount@srv))/exe' | grep -x /usr/bin/paxfs
 	on web 'readlink /proc/$(systemctl show -P MainPID paxfs-mount@srv)/exe' | grep deleted

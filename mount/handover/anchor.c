@@ -292,6 +292,7 @@ static void hear_current(struct anchor *a, struct anchor_message *in)
 	case ANCHOR_SAVED: lose_server(a); break;
 	case ANCHOR_REFUSED:
 		a->pausing = false;
+		msg_set(&a->server.why, 0, "%s", in->packet.text);
 		cancel_upgrade(a, ANCHOR_NOT_UPGRADED, in->packet.text);
 		break;
 	case ANCHOR_ENDING:
@@ -326,6 +327,30 @@ static void hear(struct anchor *a, struct anchor_server *s)
 			hear_current(a, &in);
 		anchor_message_release(&in);
 	}
+}
+
+/* ---- from one anchor to another ---- */
+
+void anchor_pause(struct anchor *a, bool force)
+{
+	a->pausing = true;
+	a->upgrade.flags = force ? ANCHOR_FORCE : 0;
+	tell(a, ANCHOR_PAUSE);
+}
+
+void anchor_adopt(struct anchor *a, struct anchor_message *hold, int server, uint64_t now_ns)
+{
+	on_hold(a, hold);
+	a->was_served = true;
+	if (server < 0) {
+		a->abort_ns = now_ns + a->session_ns;
+		return;
+	}
+	a->server = (struct anchor_server){.socket = server, .greeted = true, .serving = true};
+	a->upgrade.program = a->program;
+	a->program = -1;
+	a->upgrade.end_ns = now_ns + a->session_ns;
+	snprintf(a->upgrade.from, sizeof(a->upgrade.from), "%.31s", hold->packet.text);
 }
 
 /* ---- steps ---- */

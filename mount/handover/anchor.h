@@ -76,4 +76,10 @@ void anchor_add_command(struct anchor *a, int socket, uint64_t now_ns); /* takes
 void anchor_stop(struct anchor *a, uint64_t now_ns);			/* as one SIGTERM */
 void anchor_former_server_gone(const struct anchor *a);
 
+/* Asks the server to save. Then `start` follows; or `pausing` ends, and `server.why` has the reason. */
+void anchor_pause(struct anchor *a, bool force);
+/* Continues another anchor's mount, before the first step. Takes the descriptors of @hold, and @server.
+ * Unless that is -1, an upgrade begins: the socket stands for a server whose version is @hold's text. */
+void anchor_adopt(struct anchor *a, struct anchor_message *hold, int server, uint64_t now_ns);
+
 #endif

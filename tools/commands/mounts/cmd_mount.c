@@ -181,6 +181,7 @@ static bool is_list(const char *word)
 static int run_server(struct mount_args *a)
 {
 	struct msg m = {""};
+	char *resolved = NULL;
 	int err;
 
 	(void)prctl(PR_SET_NAME, program_invocation_short_name);
@@ -193,10 +194,15 @@ static int run_server(struct mount_args *a)
 		a->options.fsname =
 			mem_must_printf("%s%s", a->source, is_list(a->source) ? "" : "/");
 	err = anchor_link_open(&to_anchor, a->anchor_fd, &m);
+	if (!err && !a->anchor_endpoints[0]) { /* the Kubernetes driver resolves no names */
+		err = cli_resolve(a->named, &resolved, &m);
+		a->anchor_endpoints = resolved;
+	}
 	if (!err)
 		err = serve(a, &m);
 	if (err)
 		anchor_link_failed(&to_anchor, err, m.text[0] ? m.text : err_text(err));
+	mem_free(resolved);
 	return err ? CLI_FAILED : CLI_OK;
 }
 

@@ -1,9 +1,10 @@
 #!/bin/bash
 # Installs the Debian packages that paxfs needs to be built, run and tested: those that are missing.
 #
-#   deps.sh [build|all|full] [--check]
+#   deps.sh [build|csi|all|full] [--check]
 #
-# build: without those for tests; full: also the servers that only `make test-full` runs; --check: only says which
+# build: without those for tests; csi: also those of the Kubernetes driver
+# full: also the servers that only `make test-full` runs; --check: only says which
 set -euo pipefail
 
 packages=(
@@ -14,8 +15,9 @@ packages=(
 	# run
 	fuse3
 )
+packages_csi=(libnghttp2-dev libprotobuf-c-dev protobuf-c-compiler libcurl4-openssl-dev dpkg-dev mmdebstrap)
 packages_test=(
-	clang libclang-rt-dev clang-tidy cppcheck dpkg-dev lintian mmdebstrap tmux
+	clang libclang-rt-dev clang-tidy cppcheck lintian tmux
 	libcunit1-dev shellcheck spin sqlite3 jq acl attr libcap2-bin rsync iproute2 procps faketime strace
 	chromium chromium-driver libarchive-tools zstd systemd-container
 	curl prometheus e2fsprogs xfsprogs btrfs-progs time
@@ -27,9 +29,10 @@ die() {
 	exit 1
 }
 
-[ "${1:-}" = build ] || packages+=("${packages_test[@]}")
+[ "${1:-}" = build ] || packages+=("${packages_csi[@]}")
+[[ ${1:-} = @(build|csi) ]] || packages+=("${packages_test[@]}")
 [ "${1:-}" != full ] || packages+=("${packages_full[@]}")
-case ${1:-} in build | all | full) shift ;; esac
+case ${1:-} in build | csi | all | full) shift ;; esac
 
 # msgpack-c 6 renamed its package. apt finds it by the old name too, but dpkg does not.
 is_installed() {

@@ -8,9 +8,9 @@
 
 /* The strings live as long as the process. `paxfs` finds its key through $PAXFS_KEY_FILE. */
 struct csi_config {
-	const char *endpoints;
-	const char *paxfs; /* the program: a path, or a name in $PATH */
-	const char *name;  /* of the driver, which is also the provisioner */
+	const char *endpoints; /* NULL: those in the key file */
+	const char *paxfs;     /* the program: a path, or a name in $PATH */
+	const char *name;      /* of the driver, which is also the provisioner */
 	/* anchor, node */
 	const char *state_dir; /* exists */
 	/* node */

@@ -41,12 +41,13 @@ for tool in cppcheck clang-tidy clang; do
 done
 all=$(c_files "${CODE_FOLDERS[@]}" | grep '\.c$' | grep -vxF $flawed)
 flags=(-Itests/lint/model -I. -Ilibpaxfs -D_GNU_SOURCE -DFUSE_USE_VERSION=314)
-read -ra fuse < <(pkg-config --cflags fuse3 | sed 's/-I/-isystem /g')
+read -ra foreign < <(pkg-config --cflags fuse3 | sed 's/-I/-isystem /g')
+foreign+=(-isystem "${BUILD:-build}/csi") # the output of protoc-c
 
 if [ "${1:-}" = --clang ]; then
 	glibc=tests/lint/model/new_glibc.h
 	read -ra conversion <<<"${CONVERSION:-}"
-	clang=(clang -fsyntax-only "${flags[@]:1}" "${fuse[@]}" -include "$glibc" "${@:2}" {})
+	clang=(clang -fsyntax-only "${flags[@]:1}" "${foreign[@]}" -include "$glibc" "${@:2}" {})
 	run array-bounds "$(<$glibc)" "${clang[@]}" "${conversion[@]}" < <(grep -v ^tests/ <<<"$all")
 	run array-bounds "$(<$glibc)" "${clang[@]}" < <(grep ^tests/ <<<"$all")
 else
@@ -58,7 +59,7 @@ else
 		--library=posix,gnu,tests/lint/cppcheck.cfg --suppressions-list=tests/lint/cppcheck.suppress \
 		--template='{file}:{line}: {message} [{id}]' -DPAXFS_BASE_CHECK_H "${flags[@]}" {} <<<"$all"
 	run uninitialized.UndefReturn "$(cat .clang-tidy tests/.clang-tidy)" \
-		clang-tidy --quiet {} -- -std=c11 "${flags[@]}" "${fuse[@]}" \
+		clang-tidy --quiet {} -- -std=c11 "${flags[@]}" "${foreign[@]}" \
 		-Xclang -analyzer-config -Xclang "max-nodes=${TIDY_STEPS:-15000}" <<<"$files"
 fi
 echo "$passed passed, $failed failed"

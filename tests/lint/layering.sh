@@ -46,6 +46,11 @@ declare -A may=(
 	[tools/cli]="$below_tools|^tools/(keys|ask|output|cli)/"
 	[tools/local]="$below_tools|^tools/(keys|ask|output|cli|local)/"
 	[tools/txn]="$below_tools|^tools/(keys|ask|output|cli|txn)/"
+	[csi]='^base/|^csi/[^/]*$'
+	[csi/grpc]='^(base|csi/grpc)/'
+	[csi/mounts]='^base/|^csi/(mounts/)?[^/]*$|^mount/(handover/anchor(_protocol)?|mount_type|mount_watchdog)\.h$'
+	[csi/node]='^base/|^csi/(grpc/|mounts/|node/)?[^/]*$|^mount/mount_type\.h$'
+	[csi/controller]='^base/|^csi/(controller/)?[^/]*$'
 	[bench]='^(base|net|cell|wal|consensus|txn|kv|fs|mount|bench)/'
 	[tests]='/'
 	[tests/sim/world]='^(base|net|cell|wal|consensus|txn|kv|tests/sim/world)/|^tests/lib/cell_fault\.h$'
@@ -68,9 +73,12 @@ only_in=(
 	'^fuse ^(mount|tests)/'
 	'^msgpack ^(base/codec\.c|tests/)'
 	'^CUnit/ ^tests/'
-	'^jansson\.h ^(observe|tools|tests)/'
+	'^jansson\.h ^(observe|tools|csi/controller|tests)/'
+	'^nghttp2/ ^csi/grpc/'
+	'^(protobuf-c/|csi\.pb-c) ^csi/(grpc|node)/'
+	'^curl/ ^csi/controller/'
 	'^microhttpd ^observe/http'
-	'^(pthread|threads|stdatomic|poll|signal|sys/(socket|epoll|mman|file|uio))\.?h? ^(base|net|cell|wal|kv|observe|mount|libpaxfs|tools|bench|tests)/'
+	'^(pthread|threads|stdatomic|poll|signal|sys/(socket|epoll|mman|file|uio))\.?h? ^(base|net|cell|wal|kv|observe|mount|libpaxfs|tools|csi|bench|tests)/'
 )
 
 # FILE:LINE:<header> or FILE:LINE:"header"

@@ -13,7 +13,7 @@ WORDS+=';circles?=cycle;access lists?=ACL;patience=timeout;rubbish=garbage'
 WORDS+=';(a|an?other|its|no|own|the|their|your) pass(es)?=credential'
 
 # The texts of base/failpoint.h are for tests.
-mapfile -t sources < <(c_files "${LIBRARY_FOLDERS[@]}" tools | grep -vx base/failpoint.h)
+mapfile -t sources < <(c_files "${LIBRARY_FOLDERS[@]}" tools csi | grep -vx base/failpoint.h)
 
 problems_from < <(awk -v words="$WORDS" '
 function check(text,    i) {
@@ -42,5 +42,5 @@ FILENAME !~ /\.[ch]$/ {
 	for (k = 2; k < n; k += 2)
 		if (parts[k] ~ / /)
 			check(parts[k])
-}' README.md docs/*.md man/* packaging/monitoring/*.{yml,json} "${sources[@]}")
+}' README.md docs/*.md man/* csi/*.8 packaging/monitoring/*.{yml,json} "${sources[@]}")
 finish

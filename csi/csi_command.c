@@ -1,0 +1,131 @@
+#include "csi/csi_command.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/err.h"
+#include "base/utf8.h"
+
+#define ARGS_MAX 32
+
+static _Noreturn void become_command(const struct csi_config *c, const char *const *args, pid_t parent,
+				     int out, int errors)
+{
+	const char *argv[ARGS_MAX + 2] = {c->paxfs};
+	sigset_t none;
+
+	for (size_t i = 0; args[i]; i++) {
+		CHECK(i < ARGS_MAX);
+		argv[i + 1] = args[i];
+	}
+	sigemptyset(&none);
+	sigprocmask(SIG_SETMASK, &none, NULL);
+	if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent &&
+	    freopen("/dev/null", "r", stdin) && dup2(out, STDOUT_FILENO) >= 0 &&
+	    dup2(errors, STDERR_FILENO) >= 0)
+		execvp(argv[0], (char *const *)argv);
+	dprintf(errors, "cannot run %s: %s", c->paxfs, strerror(errno));
+	_exit(127);
+}
+
+static int await_command(pid_t pid, unsigned timeout_s)
+{
+	struct pollfd end = {.fd = (int)syscall(SYS_pidfd_open, pid, 0), .events = POLLIN};
+	int status, ready = 1;
+
+	if (end.fd >= 0) {
+		do
+			ready = poll(&end, 1, timeout_s ? (int)timeout_s * 1000 : -1);
+		while (ready < 0 && errno == EINTR);
+		close(end.fd);
+	}
+	if (ready == 0)
+		kill(pid, SIGKILL);
+	while (waitpid(pid, &status, 0) < 0)
+		if (errno != EINTR)
+			return err_from_errno(errno);
+	if (WIFEXITED(status))
+		return WEXITSTATUS(status);
+	return ready == 0 ? ERR_TIMEOUT : ERR_INTERRUPTED;
+}
+
+/* The reason for a failure stands last. */
+static void read_errors(int fd, struct msg *m)
+{
+	char text[MSG_SIZE];
+	off_t from = lseek(fd, 0, SEEK_END) - (MSG_SIZE - 1);
+	ssize_t got = pread(fd, text, MSG_SIZE - 1, from > 0 ? from : 0);
+	size_t len = got > 0 ? (size_t)got : 0;
+
+	while (len > 0 && text[len - 1] == '\n')
+		len--;
+	for (size_t at = 0; at < len;) {
+		size_t step = utf8_printable(slice_of(text + at, len - at));
+
+		if (!step)
+			text[at] = ' ';
+		at += step ? step : 1;
+	}
+	if (len)
+		msg_set(m, 0, "%.*s", (int)len, text);
+}
+
+static bool read_output(int fd, struct buf *out)
+{
+	char part[16384];
+	ssize_t got;
+
+	for (off_t at = 0; (got = pread(fd, part, sizeof(part), at)) > 0; at += got)
+		buf_add(out, part, (size_t)got);
+	return got == 0 && buf_ok(out);
+}
+
+int csi_command(const struct csi_config *c, const char *const *args, unsigned timeout_s, struct buf *out,
+		struct msg *m)
+{
+	int output = memfd_create("stdout", MFD_CLOEXEC), errors = memfd_create("stderr", MFD_CLOEXEC);
+	pid_t self = getpid(), pid = output < 0 || errors < 0 ? -1 : fork();
+	int status;
+
+	if (pid == 0)
+		become_command(c, args, self, output, errors);
+	status = pid < 0 ? err_from_errno(errno) : await_command(pid, timeout_s);
+	if (status >= 0 && out && !read_output(output, out))
+		status = ERR_NOMEM;
+	if (status)
+		msg_set(m, 0, "paxfs %s: %s", args[0], status < 0 ? err_text(status) : "failed");
+	if (status > 0)
+		read_errors(errors, m);
+	if (output >= 0)
+		close(output);
+	if (errors >= 0)
+		close(errors);
+	return status;
+}
+
+bool csi_path_is_plain(const char *path)
+{
+	size_t len = strlen(path);
+
+	if (path[0] != '/' || len >= PATH_MAX)
+		return false;
+	for (size_t at = 0, step; len > 1 && at < len; at += step) {
+		step = utf8_printable(slice_of(path + at, len - at));
+		if (!step)
+			return false;
+		if (path[at] == '/' && strncmp(path + at + 1, "..", strcspn(path + at + 1, "/")) == 0)
+			return false;
+	}
+	return true;
+}

@@ -1,0 +1,132 @@
+/* `paxfs-csi node`: the table of calls, and those that describe the driver. */
+#include <csi.pb-c.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "base/logger.h"
+#include "base/version.h"
+#include "csi/csi_config.h"
+#include "csi/mounts/staged.h"
+#include "csi/node/volume_calls.h"
+
+/* Without an endpoint in the reply, kubelet goes on using this socket. */
+static int get_registration(struct grpc_call *call)
+{
+	const struct csi_config *c = call->context;
+	Csi__PluginInfo info = CSI__PLUGIN_INFO__INIT;
+	char *version = "1.0.0";
+
+	info.type = "CSIPlugin";
+	info.name = (char *)c->name;
+	info.n_supported_versions = 1;
+	info.supported_versions = &version;
+	return grpc_reply(call, &info.base);
+}
+
+static int note_registration(struct grpc_call *call)
+{
+	const Csi__RegistrationStatus *status = call->request;
+
+	if (status->plugin_registered)
+		log_info("kubelet has registered the driver");
+	else
+		log_error("kubelet has refused the driver: %s", status->error);
+	return 0;
+}
+
+static int get_identity(struct grpc_call *call)
+{
+	const struct csi_config *c = call->context;
+	Csi__Identity identity = CSI__IDENTITY__INIT;
+
+	identity.name = (char *)c->name;
+	identity.vendor_version = PAXFS_VERSION;
+	return grpc_reply(call, &identity.base);
+}
+
+/* The empty reply means "no controller service" to GetPluginCapabilities, and "ready" to Probe. */
+static int get_defaults(struct grpc_call *call)
+{
+	(void)call;
+	return 0;
+}
+
+static int get_node(struct grpc_call *call)
+{
+	const struct csi_config *c = call->context;
+	Csi__NodeInfo info = CSI__NODE_INFO__INIT;
+
+	info.node_id = (char *)c->node_id;
+	return grpc_reply(call, &info.base);
+}
+
+static int get_capabilities(struct grpc_call *call)
+{
+	static const Csi__Rpc__Type types[] = {
+		CSI__RPC__TYPE__STAGE_UNSTAGE_VOLUME, CSI__RPC__TYPE__GET_VOLUME_STATS,
+		CSI__RPC__TYPE__VOLUME_CONDITION, CSI__RPC__TYPE__SINGLE_NODE_MULTI_WRITER,
+		CSI__RPC__TYPE__VOLUME_MOUNT_GROUP};
+	enum { COUNT = sizeof(types) / sizeof(types[0]) };
+	Csi__NodeCapabilities all = CSI__NODE_CAPABILITIES__INIT;
+	Csi__NodeCapability each[COUNT], *list[COUNT];
+	Csi__Rpc rpcs[COUNT];
+
+	for (size_t i = 0; i < COUNT; i++) {
+		csi__rpc__init(&rpcs[i]);
+		rpcs[i].type = types[i];
+		csi__node_capability__init(&each[i]);
+		each[i].rpc = &rpcs[i];
+		list[i] = &each[i];
+	}
+	all.n_capabilities = COUNT;
+	all.capabilities = list;
+	return grpc_reply(call, &all.base);
+}
+
+static const struct grpc_method methods[] = {
+	{"/pluginregistration.Registration/GetInfo", &csi__empty__descriptor, get_registration},
+	{"/pluginregistration.Registration/NotifyRegistrationStatus",
+	 &csi__registration_status__descriptor, note_registration},
+	{"/csi.v1.Identity/GetPluginInfo", &csi__empty__descriptor, get_identity},
+	{"/csi.v1.Identity/GetPluginCapabilities", &csi__empty__descriptor, get_defaults},
+	{"/csi.v1.Identity/Probe", &csi__empty__descriptor, get_defaults},
+	{"/csi.v1.Node/NodeGetInfo", &csi__empty__descriptor, get_node},
+	{"/csi.v1.Node/NodeGetCapabilities", &csi__empty__descriptor, get_capabilities},
+	{"/csi.v1.Node/NodeStageVolume", &csi__stage_request__descriptor, volume_call_stage},
+	{"/csi.v1.Node/NodePublishVolume", &csi__publish_request__descriptor, volume_call_publish},
+	{"/csi.v1.Node/NodeUnpublishVolume", &csi__path_request__descriptor, volume_call_unpublish},
+	{"/csi.v1.Node/NodeUnstageVolume", &csi__path_request__descriptor, volume_call_unstage},
+	{"/csi.v1.Node/NodeGetVolumeStats", &csi__path_request__descriptor, volume_call_stats},
+	{NULL, NULL, NULL},
+};
+
+static void serve(void *config)
+{
+	const struct csi_config *c = config;
+	const struct grpc_service service = {.methods = methods, .context = c};
+	struct msg m;
+	int ready, listener = grpc_listen(c->socket, &m);
+
+	if (listener < 0) {
+		log_error("%s", m.text);
+		return;
+	}
+	if (c->ready_file) {
+		ready = creat(c->ready_file, 0644);
+		if (ready < 0) {
+			log_error("cannot create %s: %s", c->ready_file, strerror(errno));
+			return;
+		}
+		close(ready);
+	}
+	log_info("paxfs-csi " PAXFS_VERSION " listens at %s", c->socket);
+	grpc_serve(listener, &service);
+}
+
+int csi_node_run(const struct csi_config *c, struct msg *m)
+{
+	if (c->ready_file)
+		unlink(c->ready_file);
+	return staged_run(c, serve, (void *)c, m);
+}

@@ -1,0 +1,113 @@
+#include "csi/node/volume_request.h"
+
+#include <ctype.h>
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/parse.h"
+#include "csi/csi_command.h"
+
+/* The others would choose another directory or key, open a port, or allow set-id programs and devices. */
+static const char allowed[] = " cache snapshot export timeout session_timeout slow lease nolease"
+			      " lease_cache entry_timeout attr_timeout locallocks max_background"
+			      " readahead data_cache max_inodes txn_memory txn_max control_dir noprune"
+			      " atime noatime nodiratime relatime strictatime exec noexec sync async"
+			      " dirsync ro rw nosuid nodev allow_other defaults _netdev ";
+
+/* False: @out has only the beginning. */
+static bool copy_text(ProtobufCBinaryData text, char *out, size_t size)
+{
+	snprintf(out, size, "%.*s", (int)text.len, text.len ? (const char *)text.data : "");
+	return strlen(out) == text.len;
+}
+
+int volume_request_path(ProtobufCBinaryData text, const char *what, char path[PATH_MAX], struct msg *m)
+{
+	if (copy_text(text, path, PATH_MAX) && csi_path_is_plain(path))
+		return 0;
+	return msg_set(m, ERR_USAGE,
+		       "the %s must be a printable absolute path without \".\", \"..\" or extra "
+		       "slashes, not \"%s\"",
+		       what, path);
+}
+
+static bool is_allowed(const char *option)
+{
+	char word[32];
+
+	for (const char *c = option; *c; c++)
+		if (!isalnum((unsigned char)*c) && !strchr("=._-:@+", *c))
+			return false;
+	snprintf(word, sizeof(word), " %.*s ", (int)strcspn(option, "="), option);
+	return strstr(allowed, word) != NULL;
+}
+
+static int add_flags(ProtobufCBinaryData text, struct volume_request *r, struct buf *options,
+		     struct msg *m)
+{
+	char list[1024], *rest = list;
+
+	if (!copy_text(text, list, sizeof(list)))
+		return msg_set(m, ERR_USAGE, "a mount option is too long, or holds a NUL");
+	for (const char *option; (option = strsep(&rest, ",")) != NULL;) {
+		if (!is_allowed(option))
+			return msg_set(m, ERR_USAGE,
+				       "mount option \"%s\" is not allowed: see paxfs-csi(8)", option);
+		if (strcmp(option, "ro") == 0) {
+			r->read_only = true;
+			continue;
+		}
+		buf_add_slice(options, slice_str(option));
+		buf_add_u8(options, ',');
+	}
+	return 0;
+}
+
+static int build_options(const char *path, const Csi__MountVolume *mount, struct volume_request *r,
+			 struct msg *m)
+{
+	struct buf b = BUF_INIT;
+	int err = 0;
+
+	for (size_t i = 0; !err && i < mount->n_mount_flags; i++)
+		err = add_flags(mount->mount_flags[i], r, &b, m);
+	buf_add_slice(&b, slice_str("nosuid,nodev,subdir=\""));
+	for (const char *c = path; *c; c++)
+		buf_add_slice(&b, *c == '"' ? slice_str("\"\"") : slice_of(c, 1));
+	buf_add_u8(&b, '"');
+	buf_must(&b);
+	if (!err && !copy_text((ProtobufCBinaryData){b.len, b.data}, r->options, sizeof(r->options)))
+		err = msg_set(m, ERR_USAGE, "the volume handle and the mount options are too long");
+	buf_release(&b);
+	return err;
+}
+
+static int parse_group(ProtobufCBinaryData text, gid_t *group, struct msg *m)
+{
+	static const struct parse_rule rule = {.kind = PARSE_NUMBER, .max = VOLUME_NO_GROUP - 1};
+	uint64_t number = VOLUME_NO_GROUP;
+	char digits[32];
+
+	if (!copy_text(text, digits, sizeof(digits)))
+		return msg_set(m, ERR_USAGE, "fsGroup is not a number");
+	if (text.len && parse_value(&rule, "fsGroup", digits, &number, m))
+		return ERR_USAGE;
+	*group = (gid_t)number;
+	return 0;
+}
+
+int volume_request_parse(ProtobufCBinaryData handle, ProtobufCBinaryData staging,
+			 const Csi__VolumeCapability *capability, struct volume_request *r, struct msg *m)
+{
+	char path[PATH_MAX];
+
+	*r = (struct volume_request){.read_only = false};
+	if (volume_request_path(handle, "volume handle", path, m) ||
+	    volume_request_path(staging, "staging path", r->staging, m))
+		return ERR_USAGE;
+	if (!capability || !capability->mount)
+		return msg_set(m, ERR_USAGE, "paxfs has only volumes of the mode Filesystem");
+	if (parse_group(capability->mount->volume_mount_group, &r->group, m))
+		return ERR_USAGE;
+	return build_options(path, capability->mount, r, m);
+}

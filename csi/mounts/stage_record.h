@@ -23,7 +23,7 @@ struct stage_head {
 };
 
 struct stage_texts {
-	char path[PATH_MAX], volume[PATH_MAX], options[3 * PATH_MAX];
+	char path[PATH_MAX], volume[PATH_MAX], options[4 * PATH_MAX];
 };
 
 struct stage_record {

@@ -209,7 +209,8 @@ int staged_run(const struct csi_config *cfg, void (*serve)(void *ctx), void *ctx
 
 /* ---- kubelet's calls ---- */
 
-int staged_check(const char *path, const char *volume, struct msg *m)
+/* @options may be NULL. They matter, because snapshot= shows other files of the same volume. */
+static int check(const char *path, const char *volume, const char *options, struct msg *m)
 {
 	int err = ERR_NOT_FOUND;
 	struct stage_texts t;
@@ -217,10 +218,17 @@ int staged_check(const char *path, const char *volume, struct msg *m)
 	for (struct stage_list l = {.path = path}; stage_list_next(&l);)
 		if (err == ERR_NOT_FOUND && l.record.head.state == STAGE_MOUNTED &&
 		    stage_record_is_at(&l.record, path) && stage_record_read(&l.record, &t))
-			err = strcmp(t.volume, volume) == 0 ? 0 : ERR_EXISTS;
-	if (err == ERR_EXISTS)
-		return msg_set(m, err, "another volume is mounted on %s", path);
-	return err ? msg_set(m, err, "the volume has no living mount on %s", path) : 0;
+			err = 0;
+	if (err)
+		return msg_set(m, err, "the volume has no living mount on %s", path);
+	if (strcmp(t.volume, volume) != 0 || (options && strcmp(t.options, options) != 0))
+		return msg_set(m, ERR_EXISTS, "%s is mounted with %s", path, t.options);
+	return 0;
+}
+
+int staged_check(const char *path, const char *volume, struct msg *m)
+{
+	return check(path, volume, NULL, m);
 }
 
 /* Waits until no mount of @path starts or ends. With @stops, it ends them all. */
@@ -307,10 +315,10 @@ int staged_start(const char *path, const char *volume, const char *options, uint
 {
 	uint64_t start_ns = stage_now_ns(), used_ns;
 	struct stage_texts t = {0};
-	int err = staged_check(path, volume, m);
+	int err = check(path, volume, options, m);
 
 	if (err == ERR_NOT_FOUND && (err = settle(path, false, start_ns + timeout_ns / 2, m)) == 0)
-		err = staged_check(path, volume, m);
+		err = check(path, volume, options, m);
 	if (err != ERR_NOT_FOUND)
 		return err;
 	if (!copy_text(t.path, sizeof(t.path), path) || !copy_text(t.volume, sizeof(t.volume), volume) ||

@@ -12,11 +12,11 @@ struct csi_config {
 	const char *paxfs;     /* the program: a path, or a name in $PATH */
 	const char *name;      /* of the driver, which is also the provisioner */
 	/* anchor, node */
-	const char *state_dir; /* exists */
+	const char *state_dir;  /* exists */
+	const char *ready_file; /* NULL: none */
 	/* node */
 	const char *node_id;
 	const char *socket;
-	const char *ready_file; /* NULL: none */
 	/* controller */
 	const char *prefix;
 	const char *api_server; /* NULL: the one in the pod's environment */

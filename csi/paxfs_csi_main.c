@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/env.h"
 #include "base/err.h"
@@ -49,7 +50,8 @@ static const struct setting {
 	{"node-id", "NAME", NODE, &config.node_id, NULL, "this machine's name in Kubernetes (required)"},
 	{"socket", "PATH", NODE, &config.socket, NULL,
 	 "where to listen (default: " REGISTRY "/NAME.sock)"},
-	{"ready-file", "FILE", NODE, &config.ready_file, NULL, "create FILE once the driver serves"},
+	{"ready-file", "FILE", ANCHOR | NODE, &config.ready_file, NULL,
+	 "create FILE once this process has all mounts, and listens"},
 	{"prefix", "PATH", CONTROLLER, &config.prefix, "/kubernetes",
 	 "the store's directory for new volumes"},
 	{"api-server", "URL", CONTROLLER, &config.api_server, NULL,
@@ -125,6 +127,8 @@ static int complete_config(const struct role *role, struct msg *m)
 	if ((config.endpoints && setenv("PAXFS_ENDPOINTS", config.endpoints, 1) != 0) ||
 	    (key_file && setenv("PAXFS_KEY_FILE", key_file, 1) != 0))
 		return msg_set(m, ERR_NOMEM, "out of memory");
+	if (config.ready_file)
+		unlink(config.ready_file);
 	if (role->bit != CONTROLLER && mkdir(config.state_dir, 0700) != 0 && errno != EEXIST)
 		return msg_set(m, ERR_IO, "cannot create %s: %s", config.state_dir, strerror(errno));
 	return 0;

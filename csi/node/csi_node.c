@@ -126,7 +126,5 @@ static void serve(void *config)
 
 int csi_node_run(const struct csi_config *c, struct msg *m)
 {
-	if (c->ready_file)
-		unlink(c->ready_file);
 	return staged_run(c, serve, (void *)c, m);
 }

@@ -52,20 +52,15 @@ static int lock_volume(struct grpc_call *call, ProtobufCBinaryData handle)
 	return err;
 }
 
-/* The options name the mount, because snapshot= shows other files under the same handle. */
 static int stage(struct grpc_call *call, const struct volume_request *r)
 {
 	int err;
 
 	if (mkdir(r->staging, 0750) != 0 && errno != EEXIST)
 		return failed(call, "create", r->staging);
-	err = staged_start(r->staging, r->options, r->options,
+	err = staged_start(r->staging, r->handle, r->options,
 			   grpc_timeout_s(call, STORE_TIMEOUT_S) * NS_PER_S, &call->error);
-	if (err == ERR_EXISTS)
-		return msg_set(&call->error, err,
-			       "this volume with other mount options, or another volume, is still on %s",
-			       r->staging);
-	return err ? ERR_IO : 0;
+	return err && err != ERR_EXISTS ? ERR_IO : err;
 }
 
 int volume_call_stage(struct grpc_call *call)

@@ -63,8 +63,7 @@ static int add_flags(ProtobufCBinaryData text, struct volume_request *r, struct 
 	return 0;
 }
 
-static int build_options(const char *path, const Csi__MountVolume *mount, struct volume_request *r,
-			 struct msg *m)
+static int build_options(const Csi__MountVolume *mount, struct volume_request *r, struct msg *m)
 {
 	struct buf b = BUF_INIT;
 	int err = 0;
@@ -72,7 +71,7 @@ static int build_options(const char *path, const Csi__MountVolume *mount, struct
 	for (size_t i = 0; !err && i < mount->n_mount_flags; i++)
 		err = add_flags(mount->mount_flags[i], r, &b, m);
 	buf_add_slice(&b, slice_str("nosuid,nodev,subdir=\""));
-	for (const char *c = path; *c; c++)
+	for (const char *c = r->handle; *c; c++)
 		buf_add_slice(&b, *c == '"' ? slice_str("\"\"") : slice_of(c, 1));
 	buf_add_u8(&b, '"');
 	buf_must(&b);
@@ -99,15 +98,13 @@ static int parse_group(ProtobufCBinaryData text, gid_t *group, struct msg *m)
 int volume_request_parse(ProtobufCBinaryData handle, ProtobufCBinaryData staging,
 			 const Csi__VolumeCapability *capability, struct volume_request *r, struct msg *m)
 {
-	char path[PATH_MAX];
-
 	*r = (struct volume_request){.read_only = false};
-	if (volume_request_path(handle, "volume handle", path, m) ||
+	if (volume_request_path(handle, "volume handle", r->handle, m) ||
 	    volume_request_path(staging, "staging path", r->staging, m))
 		return ERR_USAGE;
 	if (!capability || !capability->mount)
 		return msg_set(m, ERR_USAGE, "paxfs has only volumes of the mode Filesystem");
 	if (parse_group(capability->mount->volume_mount_group, &r->group, m))
 		return ERR_USAGE;
-	return build_options(path, capability->mount, r, m);
+	return build_options(capability->mount, r, m);
 }

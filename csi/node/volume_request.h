@@ -12,7 +12,7 @@
 #define VOLUME_NO_GROUP ((gid_t)-1)
 
 struct volume_request {
-	char staging[PATH_MAX];
+	char handle[PATH_MAX], staging[PATH_MAX];
 	char options[PATH_MAX]; /* for `paxfs mount -o`, with subdir= */
 	bool read_only;		/* concerns only the pod's bind mount */
 	gid_t group;

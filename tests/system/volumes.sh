@@ -93,6 +93,46 @@ test_commands() {
 	holds volume '.volumes == []'
 }
 
+test_options_for_scripts() {
+	endpoints
+	exits 1 'no such' px volume create /above/a/v
+	px volume rm /above/a/v --missing-ok
+	px volume create /above/a/v --parents --quota 2M
+	px volume set /above/a/v --no-shrink --quota 1M --inodes 5
+	figure above/a/v '.quota_bytes == 2097152 and .quota_inodes == null'
+	px volume set /above/a/v --no-shrink --quota 3M
+	figure above/a/v '.quota_bytes == 3145728'
+	exits 1 'not a volume' px volume rm /above --recursive --missing-ok
+	exits 2 'does not take' px volume ls --recursive
+	px volume rm /above/a/v
+	exits 1 'no such' px volume rm /above/a/v --recursive
+	px volume rm /above/a/v --missing-ok -o json | jq -e '.volumes == []'
+}
+
+test_recursive_removal() {
+	local first
+	begin
+	mkdir -p "$MNT/beside" "$V"/{a,b}/{c,d}
+	touch "$MNT/beside/kept" "$V"/{a,b}/{c,d}/{1..100}
+	ln -s ../beside "$V/relative"
+	ln -s /beside "$V/absolute"
+	ln -s "$NAME" "$MNT/alias"
+	px volume set "$V" --quota 4K
+	exits 1 'not a volume' px volume rm --recursive /alias
+	exits 1 'symbolic link' px volume rm --recursive "$MNT/alias/"
+	exits 1 'not a volume' px volume rm --recursive "$V/a"
+	exits 1 "volume's name" px volume rm --recursive "/$NAME/a/.."
+	exits 1 admin as_mount volume rm --recursive "/$NAME"
+	[ "$(find "$V" -type f | wc -l)" = 400 ]
+	px volume rm --recursive --missing-ok "/$NAME" &
+	first=$!
+	px volume rm --recursive --missing-ok "/$NAME"
+	wait $first
+	[ ! -e "$V" ]
+	rm "$MNT/alias" "$MNT/beside/kept"
+	soon holds fsck '.problems == 0'
+}
+
 test_borders() {
 	begin
 	echo text >"$MNT/outside"
@@ -460,6 +500,13 @@ test_released_mounts() {
 	exits 1 'No space left' touch "$MNT2/$NAME/new"
 	exits 4 'counter is at' "$LEVEL3" fsck --repair
 	rm "$MNT2/$NAME"/*
+	px volume create outer
+	px volume create guest
+	touch "$MNT/guest/kept"
+	mv "$MNT2/guest" "$MNT2/outer"
+	exits 1 'holds another volume' px volume rm --recursive outer
+	rm "$MNT/outer/guest/kept"
+	px volume rm outer/guest
 	umount "$MNT2"
 	px volume create after_the_old_fsck
 	equals_a_walk "$NAME"

@@ -3,6 +3,7 @@
 
 #include "fs/rights/acl.h"
 #include "fs/tree/fs_tree.h"
+#include "fs/tree/fs_tree_empty.h"
 #include "tests/lib/tree_case.h"
 #include "tests/lib/view_case.h"
 
@@ -173,7 +174,65 @@ FSC_CASE(a_walk_refuses_paths_without_end)
 	CHECK_ERR(copy(m->fs, top.ino, m->fs, ROOT, "copy"), ERR_NAME_TOO_LONG);
 }
 
+FSC_CASE(emptying_resumes_and_stays_below_its_top)
+{
+	fs_ino top = tc_plant(m, "t", 300), kept = fsc_file(m, ROOT, "kept", "text");
+	unsigned runs = 0;
+	int err;
+
+	CHECK_OK(fsc_link(m, kept, top, "link"));
+	m->x->delay_ns = NS_PER_MS;
+	m->x->before = interrupt_when_due;
+	do {
+		victim = fiber_self();
+		due = m->x->execs + runs++;
+		err = fs_tree_empty(m->fs, top, NULL, NULL);
+		victim = NULL;
+		fiber_interrupt_clear();
+	} while (err == ERR_INTERRUPTED);
+	CHECK_OK(err);
+	CHECK_TRUE(runs > 10);
+	CHECK_INT_EQ(fsc_entries(m, top), 0);
+	fsc_contents(m, fsc_ino(m, ROOT, "kept"), "text");
+}
+
+static void note_deleted(void *ctx, uint64_t deleted)
+{
+	*(uint64_t *)ctx = deleted;
+}
+
+FSC_CASE(emptying_goes_deeper_than_a_walk)
+{
+	fs_ino top = fsc_mkdir(m, ROOT, "t"), dir = top;
+	unsigned depth = FS_TREE_PATH_MAX / 16;
+	uint64_t deleted = 0;
+
+	for (unsigned i = 0; i < depth; i++)
+		dir = fsc_mkdir(m, dir, "more than 16 bytes");
+	CHECK_OK(fs_tree_empty(m->fs, top, note_deleted, &deleted));
+	CHECK_INT_EQ(deleted, depth);
+	CHECK_OK(fsc_rmdir(m, ROOT, "t"));
+}
+
+static void refill(void *ctx, uint64_t deleted)
+{
+	fs_ino dir = fsc_ino(ctx, ROOT, "d");
+
+	(void)deleted;
+	if (fsc_entries(ctx, dir) == 0)
+		(void)fsc_file(ctx, dir, "f", "");
+}
+
+FSC_CASE(emptying_ends_beside_a_writer)
+{
+	(void)fsc_mkdir(m, ROOT, "d");
+	CHECK_ERR(fs_tree_empty(m->fs, ROOT, refill, m), ERR_NOT_EMPTY);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(emptying_resumes_and_stays_below_its_top),
+	CHECK_TEST(emptying_goes_deeper_than_a_walk),
+	CHECK_TEST(emptying_ends_beside_a_writer),
 	CHECK_TEST(a_walk_refuses_paths_without_end),
 	CHECK_TEST(a_copy_is_equal_and_inherits_nothing),
 	CHECK_TEST(a_copy_goes_into_a_view),

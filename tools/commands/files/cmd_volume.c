@@ -6,34 +6,39 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
+#include "fs/tree/fs_tree_empty.h"
 #include "fs/volume.h"
 #include "tools/cli/mounted.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
+#include "tools/output/progress_line.h"
 #include "tools/output/screen.h"
 #include "tools/output/table.h"
 
 #define QUOTA_MAX (1ull << 60)
 #define LOOK_NS	  (10 * NS_PER_MS)
 #define LOOKS_MAX 300u
+#define SHOW_NS	  NS_PER_S /* before and between reports of progress */
 
 static const char help[] =
 	"usage: paxfs volume [ls]\n"
-	"       paxfs volume create PATH [--quota SIZE] [--inodes N]\n"
-	"       paxfs volume set PATH [--quota SIZE] [--inodes N]\n"
-	"       paxfs volume rm PATH\n\n"
+	"       paxfs volume create PATH [--quota SIZE] [--inodes N] [--parents]\n"
+	"       paxfs volume set PATH [--quota SIZE] [--inodes N] [--no-shrink]\n"
+	"       paxfs volume rm PATH [--recursive] [--missing-ok]\n\n"
 	"A volume is a directory whose size the store counts, and can limit. Writers get\n"
 	"EDQUOT within 3 s of reaching a quota. `df` in a volume shows its quota.\n\n"
 	"  ls      lists the volumes with their use and their quotas.\n"
 	"  create  makes one as a new, empty directory. Volumes do not nest.\n"
 	"  set     changes its quotas, also to less than it holds.\n"
-	"  rm      removes an empty one.\n\n"
+	"  rm      removes one, which must be empty without --recursive.\n\n"
 	"PATH is a path inside a mount, or a key.\n\n";
 
 struct volume_args {
 	struct cli_client_options o;
 	struct volume_size quota;
 	struct mounted_path path;
+	bool parents, no_shrink, recursive, missing_ok;
 	int (*change)(struct cli_session *s, const struct volume_args *a, fs_ino dir,
 		      struct slice name);
 };
@@ -149,6 +154,8 @@ static int fail(struct cli_session *s, const struct volume_args *a, int err)
 {
 	const char *why;
 
+	if (err == ERR_NOT_FOUND && a->missing_ok)
+		return show(s, &(struct kv_volume){0}, 0);
 	switch (err) {
 	case ERR_NO_DATA:
 		why = "not a volume; `paxfs volume ls` lists them";
@@ -158,10 +165,13 @@ static int fail(struct cli_session *s, const struct volume_args *a, int err)
 		      "it";
 		break;
 	case ERR_CROSS_VOLUME:
-		why = "lies in a volume, and volumes do not nest";
+		why = a->recursive ? "holds another volume: remove that first"
+				   : "lies in a volume, and volumes do not nest";
 		break;
 	case ERR_NOT_EMPTY:
-		why = "the volume is not empty: delete its files first";
+		why = a->recursive
+			      ? "somebody still writes in the volume: stop that, and try again"
+			      : "the volume is not empty: delete its files first, or use --recursive";
 		break;
 	case ERR_LIMIT:
 		why = "the store has 2047 volumes: remove some, and the snapshots that hold them";
@@ -175,6 +185,29 @@ static int fail(struct cli_session *s, const struct volume_args *a, int err)
 	return cli_error(CLI_FAILED, "%s: %s", a->path.typed, why);
 }
 
+static uint64_t wider(uint64_t limit, uint64_t wanted)
+{
+	if (wanted == FS_QUOTA_KEEP)
+		return limit;
+	return limit && wanted ? u64_max(limit, wanted) : 0;
+}
+
+static int grow(struct cli_session *s, const struct fs_attr *root, struct volume_size wanted)
+{
+	struct kv_volume v;
+	int err;
+
+	do {
+		err = fs_volume_get(s->fs, root, &v);
+		if (err)
+			return err;
+		v.quota.bytes = wider(v.quota.bytes, wanted.bytes);
+		v.quota.inodes = wider(v.quota.inodes, wanted.inodes);
+		err = kv_volume_put(s->client, &v);
+	} while (err == ERR_CONDITION);
+	return err;
+}
+
 /* Waits until the controller enforces the quota, so that the next command meets it. */
 static int set(struct cli_session *s, const struct volume_args *a, fs_ino dir, struct slice name)
 {
@@ -183,7 +216,7 @@ static int set(struct cli_session *s, const struct volume_args *a, fs_ino dir, s
 	int err = fs_lookup(s->fs, dir, name, &root);
 
 	if (!err)
-		err = fs_volume_set(s->fs, &root, a->quota);
+		err = a->no_shrink ? grow(s, &root, a->quota) : fs_volume_set(s->fs, &root, a->quota);
 	if (!err)
 		err = fs_volume_get(s->fs, &root, &v);
 	if (err)
@@ -211,17 +244,62 @@ static int create(struct cli_session *s, const struct volume_args *a, fs_ino dir
 	return err ? fail(s, a, err) : set(s, a, dir, name);
 }
 
+struct rm_progress {
+	struct env *env;
+	struct progress_line line;
+	uint64_t next_ns;
+};
+
+static void show_progress(void *ctx, uint64_t deleted)
+{
+	struct rm_progress *p = ctx;
+	uint64_t now = env_mono_ns(p->env);
+	struct msg text;
+
+	if (now < p->next_ns)
+		return;
+	p->next_ns = now + SHOW_NS;
+	msg_set(&text, 0, "deleting: %" PRIu64 " entries", deleted);
+	progress_line_show(&p->line, &text, now);
+}
+
+static int empty(struct cli_session *s, fs_ino root)
+{
+	struct env *env = loop_env(s->loop);
+	struct rm_progress p = {env, .next_ns = env_mono_ns(env) + SHOW_NS};
+	int err = fs_tree_empty(s->fs, root, s->options->json ? NULL : show_progress, &p);
+
+	progress_line_clear(&p.line);
+	return err;
+}
+
 static int rm(struct cli_session *s, const struct volume_args *a, fs_ino dir, struct slice name)
 {
 	struct kv_volume v;
 	struct fs_attr root;
 	int err = fs_lookup(s->fs, dir, name, &root);
 
+	if (slice_eq(name, slice_str(".")) || slice_eq(name, slice_str("..")))
+		return cli_error(CLI_FAILED, "%s: end the path with the volume's name", a->path.typed);
 	if (!err)
 		err = fs_volume_get(s->fs, &root, &v);
+	if (!err && a->recursive)
+		err = empty(s, root.ino);
 	if (!err)
 		err = fs_rmdir(s->fs, dir, name);
 	return err ? fail(s, a, err) : show(s, &v, 0);
+}
+
+static int descend(struct fs *fs, struct slice name, bool make, struct fs_attr *dir)
+{
+	fs_ino parent = dir->ino;
+	int err = fs_lookup(fs, parent, name, dir);
+
+	if (err == ERR_NOT_FOUND && make)
+		err = fs_mkdir(fs, &(struct fs_cred){geteuid(), getegid(), 022}, parent, name, 0777, dir);
+	if (err == ERR_EXISTS)
+		err = fs_lookup(fs, parent, name, dir);
+	return err || S_ISDIR(dir->mode) ? err : ERR_NOT_DIR;
 }
 
 /* Follows no symlink: any user may have planted one. */
@@ -232,6 +310,8 @@ static int change(struct cli_session *s, void *ctx)
 	const char *at = a->path.key + strspn(a->path.key, "/");
 	int rc = cli_open_fs(s), err = 0;
 
+	if (rc == CLI_OK && (a->recursive || a->parents) && s->role < KV_ROLE_ADMIN)
+		rc = cli_lacks_role(s, "admin");
 	if (rc == CLI_OK)
 		rc = mounted_verify(s, &a->path);
 	while (rc == CLI_OK && !err) {
@@ -243,9 +323,7 @@ static int change(struct cli_session *s, void *ctx)
 			return cli_error(CLI_FAILED, "\"%s\" cannot be a volume", a->path.typed);
 		if (!*at)
 			return a->change(s, a, dir.ino, name);
-		err = fs_lookup(s->fs, dir.ino, name, &dir);
-		if (!err && !S_ISDIR(dir.mode))
-			err = ERR_NOT_DIR;
+		err = descend(s->fs, name, a->parents, &dir);
 	}
 	return err ? fail(s, a, err) : rc;
 }
@@ -271,6 +349,14 @@ static int dispatch(struct volume_args *a, struct cli_line *l)
 	if (a->change != create && limits != (a->change == set))
 		return cli_usage("volume", "`%s` %s --quota or --inodes", verb,
 				 limits ? "does not take" : "needs");
+	if (a->parents && a->change != create)
+		return cli_usage("volume", "`%s` does not take --parents", verb);
+	if (a->no_shrink && a->change != set)
+		return cli_usage("volume", "`%s` does not take --no-shrink", verb);
+	if ((a->recursive || a->missing_ok) && a->change != rm)
+		return cli_usage("volume", "`%s` does not take --recursive or --missing-ok", verb);
+	a->no_shrink |= a->change == create; /* somebody may raise the quota before its end */
+	a->o.noatime = a->recursive;
 	if (!a->change)
 		return l->count ? cli_unexpected("volume", l->words[0])
 				: cli_run(&a->o, CLI_FS, list, a);
@@ -291,6 +377,10 @@ int cmd_volume(int argc, char **argv)
 		 .rule = {PARSE_SIZE, 4096, QUOTA_MAX, "10G", .or_zero = true}},
 		{"--inodes N", "the most files and directories (0: no limit)",
 		 .u64 = &a.quota.inodes, .rule = {.max = 1ull << VOLUME_SHIFT}},
+		{"--parents", "create: also make missing directories above it", .set = &a.parents},
+		{"--no-shrink", "set: keep a quota that is higher already", .set = &a.no_shrink},
+		{"--recursive", "rm: delete all its files first, without asking", .set = &a.recursive},
+		{"--missing-ok", "rm: succeed if PATH does not exist", .set = &a.missing_ok},
 		{0}};
 	struct cli_line l = {help, options, .client = &a.o, .words_max = INT_MAX};
 	int rc = cli_parse(&l, argc, argv) ? dispatch(&a, &l) : l.status;

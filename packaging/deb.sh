@@ -3,12 +3,16 @@
 # The same tree at the same path, compiler and SOURCE_DATE_EPOCH (default: the last commit's time) give the
 # same bytes.
 #
-#   deb.sh VERSION OUT COMMAND...      COMMAND DESTDIR=dir LIBDIR=dir installs there
+#   deb.sh [--csi] VERSION OUT COMMAND...      COMMAND DESTDIR=dir LIBDIR=dir installs there
+#
+# --csi makes paxfs-csi in place of the others.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 command -v dpkg-shlibdeps >/dev/null || { echo "deb: dpkg-shlibdeps is missing: run make deps" >&2; exit 1; }
 MAINTAINER='paxfs maintainers <maintainers@paxfs.example>'
+main=paxfs
+[ "$1" != --csi ] || { main=paxfs-csi && shift; }
 version=${1/-/\~} # a pre-release sorts before the release
 out=$2
 shift 2
@@ -18,7 +22,7 @@ export LC_ALL=C TZ=UTC0
 umask 022
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
-root=$tmp/paxfs
+root=$tmp/$main
 libdir=usr/lib/$(dpkg-architecture -qDEB_HOST_MULTIARCH)
 library=$tmp/libpaxfs1/$libdir/libpaxfs.so.1
 
@@ -85,6 +89,12 @@ pack() { # pack PACKAGE [BINARY]
 "$@" "DESTDIR=$root" "LIBDIR=/$libdir" >"$tmp/log" || { cat "$tmp/log"; exit 1; }
 changelog >"$tmp/changelog"
 gzip -9n "$tmp/changelog" "$root"/usr/share/man/man?/*.?
+if [ $main = paxfs-csi ]; then
+	strip --remove-section=.comment --remove-section=.note "$root/usr/bin/$main"
+	install -D -m 644 -t "$root/usr/share/$main" packaging/kubernetes/paxfs.yaml
+	pack $main "$root/usr/bin/$main"
+	exit
+fi
 split_off libpaxfs1 "$libdir/libpaxfs.so.1"
 split_off libpaxfs-dev "$libdir" usr/include usr/share/man/man3 usr/share/doc/libpaxfs-dev
 

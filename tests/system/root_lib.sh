@@ -1,18 +1,7 @@
 # shellcheck shell=bash
 # Debian roots for tests: how to make one, and how to run commands in the one at $ROOT.
-# shellcheck source=/dev/null
-. /etc/os-release
-
-sources() { # Debian's own among the package sources of this machine
-	# shellcheck disable=SC2016 # expanded by apt
-	apt-get indextargets --format 'deb $(REPO_URI) $(RELEASE) $(COMPONENT)' 'Created-By: Packages' |
-		grep -E " $VERSION_CODENAME(-updates|-security)? main\$" | sort -u
-}
-
-bootstrap() { # bootstrap RELEASE TARGET [OPTION...] <SOURCES: with this machine's proxies for apt
-	mmdebstrap --variant=apt --mode=root --skip=cleanup/apt/lists "${@:3}" \
-		--aptopt="$(apt-config dump | grep -E '^Acquire::(https?|Check|Retries)' || echo '//')" "$1" "$2" -
-}
+# shellcheck source=packaging/bootstrap.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../../packaging/bootstrap.sh"
 
 bare_root() { # makes $ROOT from BUILD/debian-root.tar, and that archive if it is missing
 	local base=$BUILD/debian-root.tar

@@ -1,0 +1,144 @@
+#!/bin/bash
+# On each node, a pod writes under a lock, and a pod on the other node waits for that lock. None may notice a restart.
+# shellcheck disable=SC2016 # expanded in the pods
+# shellcheck source=tests/kubernetes/kube_lib.sh
+. "$(dirname "$0")/kube_lib.sh"
+
+has_more_than() { [ "$(paxfs get "$2" | wc -l)" -gt "$1" ]; }
+undisturbed() {
+	local name log
+	for name in plain cached; do
+		prints '' kubectl logs "writer-$name"
+		log=$(path_of $name)/log
+		soon has_more_than $(($(paxfs get "$log" | wc -l) + 10)) "$log"
+	done
+	prints 'Running Running Running Running' kubectl get pods {writer,rival}-{plain,cached} -o 'jsonpath={..status.phase}'
+}
+new_pod_works() { # new_pod_works NAME
+	pod "$1" node1 plain test -s /data/log
+	awaits 'jsonpath={.status.phase}=Succeeded' "pod/$1"
+}
+node_logs() { driver logs -l app=node --tail 50 | grep -- "$1"; }
+is_replaced() { local now && now=$(container_of node1 "$1") && [ "${now:-$2}" != "$2" ]; }
+crash() { # crash anchor|node...: on node1, at once
+	local name
+	local -A ids
+	for name; do ids[$name]=$(container_of node1 "$name"); done
+	for name; do signal_container node1 STOP "${ids[$name]}"; done
+	for name; do signal_container node1 KILL "${ids[$name]}"; done
+	for name; do soon is_replaced "$name" "${ids[$name]}"; done
+	await_driver
+}
+
+test_start() {
+	clear_all
+	class cached cache=fsync
+	claim plain
+	claim cached 1Gi cached
+	pod writer-plain node1 plain perl -e "$(<tests/kubernetes/writer.pl)"
+	pod writer-cached node2 cached perl -e "$(<tests/kubernetes/writer.pl)"
+	started writer-{plain,cached}
+	soon within writer-plain 'test -s log'
+	soon within writer-cached 'test -s log'
+	pod rival-plain node2 plain flock /data/log test -e /data/stop
+	pod rival-cached node1 cached flock /data/log test -e /data/stop
+	started rival-{plain,cached}
+	undisturbed
+}
+
+figures_of() { # figures_of CLAIM: of its mount on node2
+	on node2 getfattr -n paxfs.mount "$(mounts_on node2 | grep "$(basename "$(path_of "$1")")/mount" | cut -d' ' -f2)"
+}
+test_mount_options_apply() {
+	figures_of cached | grep 'claims_taken [1-9]'
+	figures_of plain | grep ' reads ' | grep -v 'claims_taken [1-9]'
+}
+
+test_update() {
+	typed 'Update the driver'
+	await_driver
+	prints 5 grep -c ':2$' < <(driver get pods -o 'custom-columns=:.spec.containers[0].image')
+	undisturbed
+	new_pod_works after-update
+}
+
+test_an_update_waits_for_a_transaction() {
+	local view
+	view=$(within writer-plain 'paxfs txn begin')
+	driver rollout restart daemonset/node
+	soon node_logs transaction
+	within writer-plain "echo kept >$view/file; paxfs txn commit $view"
+	await_driver
+	prints kept within rival-plain 'cat file'
+	undisturbed
+}
+
+test_an_update_with_a_wrong_key() {
+	give_revoked_key
+	soon node_logs 'credential\|revoked'
+	undisturbed
+	new_pod_works beside-wrong-key
+	give_key mount-key
+	await_driver
+	undisturbed
+}
+
+test_node_is_deleted_without_a_successor() {
+	driver get daemonset/node -o json >"$T/node.json"
+	driver delete daemonset/node
+	awaits delete -n paxfs pods -l app=node
+	kubectl create -f "$T/node.json"
+	await_driver
+	undisturbed
+}
+
+test_anchor_crashes_and_node_is_deleted() {
+	crash anchor
+	driver delete pods -l app=node
+	await_driver
+	undisturbed
+}
+
+test_kubelet_restarts() {
+	kill -KILL "$(kubelet_of node1)" "$(kubelet_of node2)"
+	new_pod_works after-kubelet
+	soon within rival-plain true
+	await_driver
+	undisturbed
+}
+
+test_each_server_of_the_store_dies() {
+	local id
+	for id in 1 2 3; do
+		kill_server $id
+		undisturbed
+		start_server $id
+		soon paxfs status
+	done
+}
+
+test_nothing_is_lost() {
+	local name
+	for name in plain cached; do
+		paxfs put "$(path_of $name)/stop" now
+		awaits 'jsonpath={.status.phase}=Succeeded' pod/{writer,rival}-$name
+		paxfs get "$(path_of $name)/log" | cmp - <(seq "$(kubectl logs "writer-$name")")
+	done
+}
+
+test_an_open_file_survives_a_crash_of_node() {
+	pod survivor node1 plain sh -ec 'exec >/data/open; echo before; until [ -e /tmp/go ]; do sleep 1; done; echo after; sleep 1d'
+	soon prints before within survivor 'cat open'
+	crash node
+	within survivor 'touch /tmp/go'
+	soon prints $'before\nafter' paxfs get "$(path_of plain)/open"
+}
+
+test_new_pods_work_after_a_crash_of_both() {
+	crash anchor node
+	fails 'not connected' kubectl exec survivor -- touch /data/lost
+	new_pod_works after-both
+}
+
+test_end() { clear_all; }
+run_tests

@@ -218,7 +218,8 @@ static int destroy(struct controller *k, json_t *listed)
 			  &volume);
 
 	if (!err)
-		err = run(k, ARGS("volume", "rm", "--recursive", "--missing-ok", "-ojson", "--", path), 0);
+		err = run(k, ARGS("volume", "rm", "--recursive", "--missing-ok", "-ojson", "--", path),
+			  0);
 	if (!err)
 		err = set_finalizer(k, volume, false);
 	if (!err)
@@ -355,7 +356,8 @@ static void end_now(int signum)
 
 int csi_controller_run(const struct csi_config *c, struct msg *m)
 {
-	struct timespec pause = {(time_t)(c->interval_ms / 1000), (long)(c->interval_ms % 1000) * 1000000};
+	struct timespec pause = {(time_t)(c->interval_ms / 1000),
+				 (long)(c->interval_ms % 1000) * 1000000};
 	struct controller k = {.config = c};
 	int err = csi_path_is_plain(c->prefix)
 			  ? kube_api_open(&k.api, c, m)

@@ -4,7 +4,6 @@
 # shellcheck source=tests/kubernetes/kube_lib.sh
 . "$(dirname "$0")/kube_lib.sh"
 
-eventually() { until_true 90 "$@"; }
 field() { kubectl get "$1" -o "jsonpath={$2}"; }
 field_is() { [ "$(field "$1" "$2")" = "$3" ]; }
 stored() { paxfs volume ls -o json | jq -e "[.volumes[] | select(.path == \"$DIR\") | .quota_bytes] == [$1]"; }
@@ -13,8 +12,8 @@ merge() { kubectl patch "$1" --type merge -p "spec: $2"; }
 ask_for() { merge "$CLAIM" "{resources: {requests: {storage: $1}}}"; }
 set_policy() { merge "pv/$PV" "{persistentVolumeReclaimPolicy: $1}"; }
 is_created() { field "pv/$PV" .metadata.annotations | grep paxfs.csi/created && field_is "$CLAIM" .status.phase Bound; }
-release() { kubectl delete "$CLAIM" && eventually field_is "pv/$PV" .status.phase Released; }
-await_removal() { kubectl wait --timeout 90s --for delete "pv/$PV"; }
+release() { kubectl delete "$CLAIM" && soon field_is "pv/$PV" .status.phase Released; }
+await_removal() { awaits delete "pv/$PV"; }
 leaves_nothing() { kubectl delete --ignore-not-found "$CLAIM" && await_removal && stored ''; }
 
 new_claim() { # new_claim NAME [SPEC [METADATA]]: sets CLAIM, PV and DIR
@@ -45,15 +44,15 @@ hold_at() { # hold_at before|after VERB: sets HELD to a new controller that wait
 	rm -f "$T/held"
 	HOLD="$* $DIR" controller --paxfs "$T/gate"
 	HELD=$PID
-	eventually test -s "$T/held"
+	soon test -s "$T/held"
 }
 go_on() { rm "$T/held"; }
-crash_at() { hold_at "$@" && crash "$HELD" && eventually has_ended "$(<"$T/held")"; }
+crash_at() { hold_at "$@" && crash "$HELD" && soon has_ended "$(<"$T/held")"; }
 has_ended() { ! grep -q '^State:.[^Z]' "/proc/$1/status"; }
 filled_claim() { # filled_claim NAME: leaves no controller running
 	new_claim "$1"
 	controller
-	eventually is_created
+	soon is_created
 	crash "$PID"
 	paxfs put "$DIR/file" text
 }
@@ -85,10 +84,10 @@ test_a_kill_at_each_step() {
 	stored ''
 	crash_at after create
 	paxfs put "$DIR/file" text
-	eventually ask_for 2Mi
+	soon ask_for 2Mi
 	crash_at after set # it has found the directory
 	controller
-	eventually field_is "$CLAIM" .status.capacity.storage 2Mi
+	soon field_is "$CLAIM" .status.capacity.storage 2Mi
 	crash "$PID"
 	stored 2097152
 
@@ -99,12 +98,12 @@ test_a_kill_at_each_step() {
 	hold_at after set
 	kubectl label "$CLAIM" changed=yes # so the last step fails
 	go_on
-	eventually test -s "$T/held"
+	soon test -s "$T/held"
 	crash "$HELD"
 	field_is "pv/$PV" .spec.capacity.storage 3M
 	field_is "$CLAIM" .status.capacity.storage 2Mi
 	controller
-	eventually field_is "$CLAIM" .status.capacity.storage 3M
+	soon field_is "$CLAIM" .status.capacity.storage 3M
 	crash "$PID"
 	stored 3000000
 
@@ -134,11 +133,11 @@ test_a_late_controller_leaks_nothing() {
 	new_claim late
 	hold_at before create
 	controller
-	eventually is_created
+	soon is_created
 	leaves_nothing
 	go_on
-	eventually grep "create $DIR 0" "$T/commands"
-	eventually stored ''
+	soon grep "create $DIR 0" "$T/commands"
+	soon stored ''
 }
 
 test_a_late_controller_shrinks_nothing() {
@@ -147,13 +146,34 @@ test_a_late_controller_shrinks_nothing() {
 	hold_at before set
 	ask_for 3M
 	controller
-	eventually field_is "$CLAIM" .status.capacity.storage 3M
+	soon field_is "$CLAIM" .status.capacity.storage 3M
 	crash "$PID"
 	go_on
-	eventually grep "set $DIR 0" "$T/commands"
+	soon grep "set $DIR 0" "$T/commands"
 	stored 3000000
 	field_is "pv/$PV" .spec.capacity.storage 3M
 	controller
+	leaves_nothing
+}
+
+# The first round takes the volumes in the order of their names.
+test_an_old_list_deletes_nothing() {
+	local first second
+	filled_claim listed-1
+	first=$PV
+	filled_claim listed-2
+	second=$PV
+	[[ $first < $second ]] || { second=$first && first=$PV; }
+	PV=$second DIR=/kubernetes/$second CLAIM=pvc/$(field "pv/$second" .spec.claimRef.name)
+	release
+	kubectl annotate "pv/$first" paxfs.csi/created-
+	DIR=/kubernetes/$first hold_at before create
+	set_policy Retain
+	go_on
+	kubectl delete --ignore-not-found pvc listed-1 listed-2
+	PV=$first await_removal
+	is_intact
+	set_policy Delete
 	leaves_nothing
 }
 
@@ -163,7 +183,7 @@ test_a_new_policy_ends_a_deletion() {
 	hold_at before rm
 	set_policy Retain
 	await_removal
-	eventually has_ended "$(<"$T/held")"
+	soon has_ended "$(<"$T/held")"
 	is_intact
 	paxfs volume rm --recursive "$DIR"
 }
@@ -184,9 +204,9 @@ test_retained_and_static_volumes_survive() {
 		  claimRef: {namespace: default, name: retained, uid: ${PV#pvc-}}
 		  csi: {driver: paxfs.csi, volumeHandle: $DIR}
 	END
-	eventually warned borrower 'has not provisioned'
+	soon warned borrower 'has not provisioned'
 	set_policy Delete
-	eventually warned "$PV" 'borrower names them'
+	soon warned "$PV" 'borrower names them'
 	set_policy Retain
 	kubectl delete --timeout 90s pv borrower "$PV"
 	is_intact
@@ -198,7 +218,7 @@ test_refusals() {
 	controller
 	while read -r word spec; do
 		new_claim "refused-$word" "$spec"
-		eventually warned "refused-$word" "paxfs .* $word"
+		soon warned "refused-$word" "paxfs .* $word"
 		[ -z "$(kubectl get --ignore-not-found "pv/$PV")" ]
 		kubectl delete "$CLAIM"
 	done <<-END
@@ -212,16 +232,16 @@ test_an_error_of_the_store_becomes_an_event() {
 	new_claim blocked
 	paxfs put "$DIR" 'in the way'
 	controller
-	eventually warned blocked 'already exists'
+	soon warned blocked 'already exists'
 	paxfs del "$DIR"
-	eventually is_created
+	soon is_created
 	leaves_nothing
 }
 
 test_text_of_a_claim_is_inert() {
 	controller
 	new_claim odd--quota.0 '' 'annotations: {path: "../.. --quota=0; exit %s%n \0 \\u0000"}'
-	eventually is_created
+	soon is_created
 	stored 1000000
 	leaves_nothing
 }
@@ -233,11 +253,11 @@ test_it_verifies_the_server_and_rereads_the_token() {
 		-keyout "$T/stale/key" -out "$T/stale/ca.crt"
 	new_claim patient
 	controller --account-dir "$T/stale" 2>"$T/stale/log"
-	eventually grep 'peer certificate' "$T/stale/log"
+	soon grep 'peer certificate' "$T/stale/log"
 	cp "$T/account/ca.crt" "$T/stale"
-	eventually grep 'status 401' "$T/stale/log"
+	soon grep 'status 401' "$T/stale/log"
 	cp "$T/account/token" "$T/stale"
-	eventually is_created
+	soon is_created
 	leaves_nothing
 }
 

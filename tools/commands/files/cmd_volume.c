@@ -292,11 +292,12 @@ static int rm(struct cli_session *s, const struct volume_args *a, fs_ino dir, st
 
 static int descend(struct fs *fs, struct slice name, bool make, struct fs_attr *dir)
 {
+	struct fs_cred cred = {geteuid(), getegid(), 022};
 	fs_ino parent = dir->ino;
 	int err = fs_lookup(fs, parent, name, dir);
 
 	if (err == ERR_NOT_FOUND && make)
-		err = fs_mkdir(fs, &(struct fs_cred){geteuid(), getegid(), 022}, parent, name, 0777, dir);
+		err = fs_mkdir(fs, &cred, parent, name, 0777, dir);
 	if (err == ERR_EXISTS)
 		err = fs_lookup(fs, parent, name, dir);
 	return err || S_ISDIR(dir->mode) ? err : ERR_NOT_DIR;

@@ -270,8 +270,7 @@ static int await_mount(int socket, uint64_t timeout_ms, struct msg *m)
 	struct anchor_message in;
 
 	if (anchor_receive(socket, (int)timeout_ms, &in) == ERR_TIMEOUT)
-		return msg_set(m, ERR_TIMEOUT, "the store at %s does not answer: see `paxfs status`",
-			       pod.cfg->endpoints);
+		return msg_set(m, ERR_TIMEOUT, "the store does not answer: see `paxfs status`");
 	if (in.packet.type == ANCHOR_SERVING)
 		return 0;
 	if (in.packet.number == 0)

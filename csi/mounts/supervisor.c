@@ -71,8 +71,8 @@ static _Noreturn void exec_server(const struct supervisor *s, pid_t parent, int 
 	stage_signals_unblock();
 	if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent)
 		execlp(c->paxfs, "paxfs-server", "mount", "--anchor-fd", fd, "--anchor-endpoints", "",
-		       "-f", "-t", timeout, "-o", s->texts.options, "--", c->endpoints, s->texts.path,
-		       (char *)NULL);
+		       "-f", "-t", timeout, "-o", s->texts.options, "--",
+		       c->endpoints ? c->endpoints : "", s->texts.path, (char *)NULL);
 	snprintf(p.text, sizeof(p.text), "cannot run %s: %s", c->paxfs, strerror(errno));
 	(void)anchor_send(socket, &p, NULL, NULL);
 	_exit(1);

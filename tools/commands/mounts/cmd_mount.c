@@ -178,6 +178,22 @@ static bool is_list(const char *word)
 	return word[0] != '/' && strpbrk(word, ",:");
 }
 
+static int find_store(struct mount_args *a, struct msg *m)
+{
+	struct keyring *k = NULL;
+	int err = keyring_open(a->options.key_file, &k, m);
+
+	if (err)
+		return err;
+	a->found = keyring_only_store(k);
+	keyring_close(k);
+	if (!a->found)
+		return msg_set(m, ERR_USAGE, "the key file names no store: give its nodes' addresses");
+	a->source = a->found;
+	return 0;
+}
+
+/* The Kubernetes driver leaves the resolved addresses empty, and maybe the source. */
 static int run_server(struct mount_args *a)
 {
 	struct msg m = {""};
@@ -187,14 +203,16 @@ static int run_server(struct mount_args *a)
 	(void)prctl(PR_SET_NAME, program_invocation_short_name);
 	signal(SIGHUP, SIG_IGN); /* until the log is open */
 	mount_die_at_faults();
+	err = anchor_link_open(&to_anchor, a->anchor_fd, &m);
+	if (!err && !a->source[0])
+		err = find_store(a, &m);
 	a->named = address_list_with_ports(a->source);
 	/* As given: mount(8) compares it with fstab. It ignores the slash, which tells commands
 	 * that a lone word is a host. */
 	if (!a->options.fsname)
 		a->options.fsname =
 			mem_must_printf("%s%s", a->source, is_list(a->source) ? "" : "/");
-	err = anchor_link_open(&to_anchor, a->anchor_fd, &m);
-	if (!err && !a->anchor_endpoints[0]) { /* the Kubernetes driver resolves no names */
+	if (!err && !a->anchor_endpoints[0]) {
 		err = cli_resolve(a->named, &resolved, &m);
 		a->anchor_endpoints = resolved;
 	}

@@ -19,6 +19,7 @@
 int grpc_listen(const char *path, struct msg *m)
 {
 	struct sockaddr_un a = {.sun_family = AF_UNIX};
+	struct timeval look = {.tv_sec = 1}; /* grpc_serve() has other work, too */
 	const char *slash = strrchr(path, '/');
 	/* kubelet ignores names that begin with a dot. */
 	int len = snprintf(a.sun_path, sizeof(a.sun_path), "%.*s.%d",
@@ -30,6 +31,7 @@ int grpc_listen(const char *path, struct msg *m)
 	unlink(a.sun_path);
 	fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	if (fd >= 0 && bind(fd, (struct sockaddr *)&a, sizeof(a)) == 0 && chmod(a.sun_path, 0600) == 0 &&
+	    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &look, sizeof(look)) == 0 &&
 	    listen(fd, SOMAXCONN) == 0 && rename(a.sun_path, path) == 0)
 		return fd;
 	err = msg_set(m, err_from_errno(errno), "cannot listen at %s: %s", path, strerror(errno));
@@ -61,13 +63,37 @@ static unsigned reap(unsigned running)
 	return running;
 }
 
-void grpc_serve(int listener, const struct grpc_service *service)
+/* A process that has replaced the socket may end first, as when an update is undone. */
+static int listen_again(int listener, const char *path, struct stat *own)
 {
-	struct timeval reaping = {.tv_sec = 1};
+	struct sockaddr_un a = {.sun_family = AF_UNIX};
+	struct stat now;
+	bool dead;
+	int fd;
+
+	if (stat(path, &now) != 0 || now.st_ino == own->st_ino)
+		return listener;
+	snprintf(a.sun_path, sizeof(a.sun_path), "%s", path);
+	fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+	if (fd < 0)
+		return listener;
+	dead = connect(fd, (struct sockaddr *)&a, sizeof(a)) != 0 && errno == ECONNREFUSED;
+	close(fd);
+	if (!dead || (fd = grpc_listen(path, NULL)) < 0)
+		return listener;
+	log_info("listening at %s again", path);
+	(void)stat(path, own);
+	close(listener);
+	return fd;
+}
+
+void grpc_serve(int listener, const char *path, const struct grpc_service *service)
+{
+	struct stat own = {0};
 	pid_t self = getpid();
 
 	signal(SIGCHLD, SIG_DFL);
-	setsockopt(listener, SOL_SOCKET, SO_RCVTIMEO, &reaping, sizeof(reaping));
+	(void)stat(path, &own);
 	for (unsigned running = 0;; running = reap(running)) {
 		struct sockaddr peer;
 		socklen_t len = sizeof(peer);
@@ -83,6 +109,8 @@ void grpc_serve(int listener, const struct grpc_service *service)
 		} else if (fd >= 0 || (errno != EAGAIN && errno != EINTR)) {
 			log_error("cannot take a connection: %s", strerror(errno));
 			sleep(1);
+		} else {
+			listener = listen_again(listener, path, &own);
 		}
 		if (fd >= 0)
 			close(fd);

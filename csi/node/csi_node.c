@@ -121,7 +121,7 @@ static void serve(void *config)
 		close(ready);
 	}
 	log_info("paxfs-csi " PAXFS_VERSION " listens at %s", c->socket);
-	grpc_serve(listener, &service);
+	grpc_serve(listener, c->socket, &service);
 }
 
 int csi_node_run(const struct csi_config *c, struct msg *m)

@@ -52,15 +52,29 @@ static int lock_volume(struct grpc_call *call, ProtobufCBinaryData handle)
 	return err;
 }
 
+/* The command also explains an unusable key file, which a mount reports only in the log. */
+static int reach_store(struct grpc_call *call)
+{
+	char timeout[16];
+	const char *args[] = {"where", "--timeout", timeout, "/", NULL};
+
+	snprintf(timeout, sizeof(timeout), "%u", grpc_timeout_s(call, STORE_TIMEOUT_S));
+	return csi_command(call->context, args, 0, NULL, &call->error) ? ERR_IO : 0;
+}
+
 static int stage(struct grpc_call *call, const struct volume_request *r)
 {
 	int err;
 
+	if (staged_check(r->staging, r->handle, NULL) == ERR_NOT_FOUND && reach_store(call))
+		return ERR_IO;
 	if (mkdir(r->staging, 0750) != 0 && errno != EEXIST)
 		return failed(call, "create", r->staging);
 	err = staged_start(r->staging, r->handle, r->options,
 			   grpc_timeout_s(call, STORE_TIMEOUT_S) * NS_PER_S, &call->error);
-	return err && err != ERR_EXISTS ? ERR_IO : err;
+	if (err == ERR_EXISTS)
+		return msg_wrap(&call->error, err, "the pods of one node need the same mount options");
+	return err ? ERR_IO : 0;
 }
 
 int volume_call_stage(struct grpc_call *call)
@@ -90,16 +104,6 @@ static int detach_all(struct grpc_call *call, const char *path)
 	while (umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW) == 0)
 		continue;
 	return errno == EINVAL || errno == ENOENT ? 0 : failed(call, "unmount", path);
-}
-
-/* A mount answers for its root even without the store. A new pod would start, and then hang. */
-static int reach_store(struct grpc_call *call)
-{
-	char timeout[16];
-	const char *args[] = {"where", "--timeout", timeout, "/", NULL};
-
-	snprintf(timeout, sizeof(timeout), "%u", grpc_timeout_s(call, STORE_TIMEOUT_S));
-	return csi_command(call->context, args, 0, NULL, &call->error) ? ERR_IO : 0;
 }
 
 /* The set-group-id bit comes last, and says that the volume has its group. */
@@ -142,6 +146,7 @@ static int attach(struct grpc_call *call, const struct volume_request *r, int tr
 		if (!mount_errno_is_death(errno))
 			return failed(call, "examine", target);
 	}
+	/* A mount answers for its root even without the store. A new pod would start, and then hang. */
 	err = reach_store(call);
 	if (!err)
 		err = set_group(call, tree, source_fs.f_flags & ST_RDONLY ? VOLUME_NO_GROUP : r->group);

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/parse.h"
 #include "csi/csi_command.h"
+#include "mount/mount.h"
 
 /* The others would choose another directory or key, open a port, or allow set-id programs and devices. */
 static const char allowed[] = " cache snapshot export timeout session_timeout slow lease nolease"
@@ -63,6 +64,18 @@ static int add_flags(ProtobufCBinaryData text, struct volume_request *r, struct 
 	return 0;
 }
 
+/* A mount would report a bad value only in the log. */
+static int check_values(const char *options, struct msg *m)
+{
+	struct mount_options parsed;
+	int err;
+
+	mount_options_default(&parsed, true);
+	err = mount_options_parse(&parsed, options, m);
+	mount_options_release(&parsed);
+	return err;
+}
+
 static int build_options(const Csi__MountVolume *mount, struct volume_request *r, struct msg *m)
 {
 	struct buf b = BUF_INIT;
@@ -78,7 +91,7 @@ static int build_options(const Csi__MountVolume *mount, struct volume_request *r
 	if (!err && !copy_text((ProtobufCBinaryData){b.len, b.data}, r->options, sizeof(r->options)))
 		err = msg_set(m, ERR_USAGE, "the volume handle and the mount options are too long");
 	buf_release(&b);
-	return err;
+	return err ? err : check_values(r->options, m);
 }
 
 static int parse_group(ProtobufCBinaryData text, gid_t *group, struct msg *m)

@@ -120,7 +120,7 @@ test_text_stays_text() {
 	for bad in subdir=/b SUBDIR=b suid dev keyfile=k noatime,suid 'noatime suid' $'slow=1\ndev' 'control_dir="' -f; do
 		exits 3 'not allowed' stage a /a "$bad"
 	done
-	exits 14 'option cache' stage a /a cache=much
+	exits 3 'option cache' stage a /a cache=much
 	ln -s b "$MNT/link"
 	exits 14 'symbolic link' stage a /link
 	mkdir -p "$MNT$odd"
@@ -136,8 +136,8 @@ test_no_bare_directory() {
 	[ ! -e "$K/pods/one" ]
 	publish a /a one
 	gives a cat "$K/pods/one/name"
-	exits 6 'another volume' publish a /b two
-	exits 6 'other mount options' publish a /a two snapshot=s
+	exits 6 'is mounted with' publish a /b two
+	exits 6 'is mounted with' publish a /a two snapshot=s
 	exits 6 'different mount' publish b /b one
 	READ_ONLY=1 exits 6 'different mount' publish a /a one
 	umount -icfl "$K/staging/a"
@@ -233,8 +233,8 @@ test_unstaging_waits_for_the_queue() {
 test_a_stopped_store() {
 	publish a /a one
 	kill_node 1
-	DEADLINE=16 exits 14 'no node|refused' publish b /b two
-	DEADLINE=16 exits 14 'no node|refused' publish a /a two
+	DEADLINE=16 exits 14 'no node answers' publish b /b two
+	DEADLINE=16 exits 14 'no node answers' publish a /a two
 	[ ! -e "$K/pods/two" ]
 	publish a /a one
 	release a /a one
@@ -246,7 +246,11 @@ test_a_wrong_key() {
 	ask access grant mount former --make-key "$T/former.key"
 	ask access revoke former
 	replace_driver --key-file "$T/former.key"
-	exits 14 key publish a /a one
+	exits 14 'unknown or revoked' publish a /a one
+	chmod 644 "$T/former.key"
+	exits 14 'former.key' stage a /a
+	rm "$T/former.key"
+	exits 14 'former.key' stage a /a
 	mounts_are 0
 	replace_driver
 	publish a /a one

@@ -85,8 +85,8 @@ static int parse_options(const struct role *role, int argc, char **argv, struct 
 	int code;
 
 	for (size_t i = 0; i < COUNT(settings); i++) {
-		known[i + 1] =
-			(struct option){settings[i].name, required_argument, NULL, SETTING_BASE + (int)i};
+		known[i + 1] = (struct option){settings[i].name, required_argument, NULL,
+					       SETTING_BASE + (int)i};
 		*settings[i].value = settings[i].preset;
 	}
 	config.endpoints = getenv("PAXFS_ENDPOINTS");

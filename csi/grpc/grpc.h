@@ -32,10 +32,10 @@ struct grpc_service {
 
 int grpc_reply(struct grpc_call *call, const ProtobufCMessage *message); /* copies it; returns 0 */
 
-/* A timeout for one step of the call: at most @most_s, at least 1, and if possible before the deadline. */
+/* A timeout for one step of the call: from 1 to @most_s, and if possible before the deadline. */
 unsigned grpc_timeout_s(const struct grpc_call *call, unsigned most_s);
 
-/* Replaces @path in one step by a socket that only this user may use. Returns its descriptor or a code. */
+/* Replaces @path atomically by a socket that only this user may use. Returns the socket or a code. */
 int grpc_listen(const char *path, struct msg *m);
 
 /* The processes of the connections die with the caller. It takes @path back from a dead successor. */

@@ -241,7 +241,8 @@ static void percent_encode(const char *text, char *out)
 {
 	for (const char *at = text; *at; at++) {
 		uint8_t byte = (uint8_t)*at;
-		bool plain = byte == ' ' ? at != text && at[1] : byte > ' ' && byte <= '~' && byte != '%';
+		bool inner_blank = byte == ' ' && at != text && at[1];
+		bool plain = inner_blank || (byte > ' ' && byte <= '~' && byte != '%');
 
 		out += snprintf(out, 4, plain ? "%c" : "%%%02X", byte);
 	}

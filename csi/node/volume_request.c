@@ -8,7 +8,7 @@
 #include "csi/csi_command.h"
 #include "mount/mount.h"
 
-/* The others would choose another directory or key, open a port, or allow set-id programs and devices. */
+/* Other options would choose a directory or key, open a port, or allow set-id bits and devices. */
 static const char allowed[] = " cache snapshot export timeout session_timeout slow lease nolease"
 			      " lease_cache entry_timeout attr_timeout locallocks max_background"
 			      " readahead data_cache max_inodes txn_memory txn_max control_dir noprune"
@@ -109,7 +109,8 @@ static int parse_group(ProtobufCBinaryData text, gid_t *group, struct msg *m)
 }
 
 int volume_request_parse(ProtobufCBinaryData handle, ProtobufCBinaryData staging,
-			 const Csi__VolumeCapability *capability, struct volume_request *r, struct msg *m)
+			 const Csi__VolumeCapability *capability, struct volume_request *r,
+			 struct msg *m)
 {
 	*r = (struct volume_request){.read_only = false};
 	if (volume_request_path(handle, "volume handle", r->handle, m) ||

@@ -6,7 +6,7 @@
 test_store() {
 	local id
 	for id in 1 2 3; do start_server $id; done
-	paxfs create --groups 4 --timeout ${WAIT_S}s
+	paxfs create --endpoints $PAXFS_ENDPOINTS --groups 4 --timeout ${WAIT_S}s
 }
 
 test_driver() {

@@ -39,7 +39,11 @@ spec:
         - name: anchor
           image: "@IMAGE@"
           command: [paxfs-csi, anchor, --ready-file, /tmp/ready]
-          readinessProbe: {exec: {command: [test, -e, /tmp/ready]}, timeoutSeconds: 10}
+          startupProbe:
+            exec: {command: [test, -e, /tmp/ready]}
+            periodSeconds: 2
+            timeoutSeconds: 10
+            failureThreshold: 1000000000 # never kill it
           resources: {requests: {cpu: 10m, memory: 16Mi}}
           securityContext: {privileged: true}
           volumeMounts:
@@ -79,7 +83,11 @@ spec:
           env:
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: PAXFS_KEY_FILE, value: /secret/key}
-          readinessProbe: {exec: {command: [test, -e, /tmp/ready]}, timeoutSeconds: 10}
+          startupProbe:
+            exec: {command: [test, -e, /tmp/ready]}
+            periodSeconds: 2
+            timeoutSeconds: 10
+            failureThreshold: 1000000000 # never kill it
           resources: {requests: {cpu: 100m, memory: 128Mi}}
           securityContext: {privileged: true}
           volumeMounts:

@@ -192,6 +192,7 @@ node() { # node NUMBER: in mount, pid, cgroup and host name namespaces of its ow
 		containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
 		port: $((10300 + $1))
 		healthzPort: 0
+		clusterDNS: [127.0.0.1]
 		authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}
 		authorization: {mode: AlwaysAllow}
 		protectKernelDefaults: true

@@ -71,12 +71,15 @@ give_revoked_key() {
 	driver create secret generic "$name" --from-file "key=$T/$name"
 	give_key "$name"
 }
-reload() { # updates the driver to the programs that were built last, without `make image`
-	local image=${IMAGE%:*}:$EPOCHSECONDS
-	tar -xOf build/paxfs-csi.tar --wildcards '*.tar' >"$T/base"
+repack() { # adds the programs that were built last to the cluster's copy of the image
+	tar -C "$T" -xf build/paxfs-csi.tar
 	tar -C /sbin --transform 's|^|usr/bin/|' -cf "$T/programs" paxfs paxfs-csi
-	/archive.sh "$image" [] "$T/base" "$T/programs" >"$T/image"
-	skopeo copy --quiet "docker-archive:$T/image" "docker://$image"
+	/archive.sh $IMAGE [] "$T/$(jq -r '.[0].Layers[0]' "$T/manifest.json")" "$T/programs" >build/paxfs-csi.tar
+}
+reload() {
+	local image=${IMAGE%:*}:$EPOCHSECONDS
+	repack
+	skopeo copy --quiet docker-archive:build/paxfs-csi.tar "docker://$image"
 	sed "s|@IMAGE@|$image|" packaging/kubernetes/paxfs.yaml | kubectl apply -f -
 	await_driver
 	driver delete pods -l app=anchor
@@ -93,13 +96,13 @@ claim() { # claim NAME [SIZE [CLASS [MODE]]]
 		spec: {storageClassName: ${3:-paxfs}, accessModes: [${4:-ReadWriteMany}], resources: {requests: {storage: ${2:-1Gi}}}}
 	END
 }
-class() { # class NAME MOUNT_OPTION
+class() { # class NAME MOUNT_OPTIONS
 	kubectl apply -f - <<-END
 		apiVersion: storage.k8s.io/v1
 		kind: StorageClass
 		metadata: {name: $1}
 		provisioner: paxfs.csi
-		mountOptions: ["$2"]
+		mountOptions: [$2]
 	END
 }
 static_claim() { # static_claim NAME PATH
@@ -114,6 +117,7 @@ static_claim() { # static_claim NAME PATH
 }
 # pod NAME NODE CLAIM [COMMAND...]: has the claim at /data. AS, SOURCE and MOUNT add fields.
 pod() {
+	local word
 	[ $# -gt 3 ] || set -- "$@" sleep 1d
 	kubectl create -f - <<-END
 		apiVersion: v1
@@ -128,7 +132,7 @@ pod() {
 		  containers:
 		    - name: main
 		      image: $IMAGE
-		      command: $(printf '%s\0' "${@:4}" | jq -Rsc 'split("\u0000")[:-1]')
+		      command: [$(for word in "${@:4}"; do printf '%s,' "$(printf %s "$word" | jq -Rs .)"; done)]
 		      volumeMounts: [{name: data, mountPath: /data, ${MOUNT:-}}]
 	END
 }

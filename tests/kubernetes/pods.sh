@@ -114,7 +114,7 @@ test_a_path_never_becomes_an_option() {
 	paxfs put '/odd,subdir=/file' text
 	static_claim odd /odd,subdir=
 	static_claim dots /kubernetes/..
-	class other-root cache=fsync,subdir=/
+	class other-root '"cache=fsync,subdir=/"'
 	claim other-root 1Gi other-root
 	pod odd node1 odd
 	pod dots node1 dots

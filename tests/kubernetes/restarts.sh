@@ -5,14 +5,29 @@
 . "$(dirname "$0")/kube_lib.sh"
 
 has_more_than() { [ "$(paxfs get "$2" | wc -l)" -gt "$1" ]; }
+start_writer() { # start_writer CLAIM CLASS NODE RIVAL_NODE
+	claim "$1" 1Gi "$2"
+	pod "writer-$1" "$3" "$1" perl -e "$(<tests/kubernetes/writer.pl)"
+	started "writer-$1"
+	soon within "writer-$1" 'test -s log'
+	pod "rival-$1" "$4" "$1" flock /data/log test -e /data/stop
+	started "rival-$1"
+	path_of "$1" >"$T/writer.$1"
+}
+finish_writer() {
+	rm "$T/writer.$1"
+	paxfs put "$(path_of "$1")/stop" now
+	awaits 'jsonpath={.status.phase}=Succeeded' pod/{writer,rival}-"$1"
+	paxfs get "$(path_of "$1")/log" | cmp - <(seq "$(kubectl logs "writer-$1")")
+}
 undisturbed() {
-	local name log
-	for name in plain cached; do
-		prints '' kubectl logs "writer-$name"
-		log=$(path_of $name)/log
+	local file log
+	for file in "$T"/writer.*; do
+		prints '' kubectl logs "writer-${file##*.}"
+		log=$(<"$file")/log
 		soon has_more_than $(($(paxfs get "$log" | wc -l) + 10)) "$log"
+		prints 'Running Running' kubectl get pods {writer,rival}-"${file##*.}" -o 'jsonpath={..status.phase}'
 	done
-	prints 'Running Running Running Running' kubectl get pods {writer,rival}-{plain,cached} -o 'jsonpath={..status.phase}'
 }
 new_pod_works() { # new_pod_works NAME
 	pod "$1" node1 plain test -s /data/log
@@ -33,16 +48,8 @@ crash() { # crash anchor|node...: on node1, at once
 test_start() {
 	clear_all
 	class cached cache=fsync
-	claim plain
-	claim cached 1Gi cached
-	pod writer-plain node1 plain perl -e "$(<tests/kubernetes/writer.pl)"
-	pod writer-cached node2 cached perl -e "$(<tests/kubernetes/writer.pl)"
-	started writer-{plain,cached}
-	soon within writer-plain 'test -s log'
-	soon within writer-cached 'test -s log'
-	pod rival-plain node2 plain flock /data/log test -e /data/stop
-	pod rival-cached node1 cached flock /data/log test -e /data/stop
-	started rival-{plain,cached}
+	start_writer plain paxfs node1 node2
+	start_writer cached cached node2 node1
 	undisturbed
 }
 
@@ -83,22 +90,6 @@ test_an_update_with_a_wrong_key() {
 	undisturbed
 }
 
-test_node_is_deleted_without_a_successor() {
-	driver get daemonset/node -o json >"$T/node.json"
-	driver delete daemonset/node
-	awaits delete -n paxfs pods -l app=node
-	kubectl create -f "$T/node.json"
-	await_driver
-	undisturbed
-}
-
-test_anchor_crashes_and_node_is_deleted() {
-	crash anchor
-	driver delete pods -l app=node
-	await_driver
-	undisturbed
-}
-
 test_kubelet_restarts() {
 	kill -KILL "$(kubelet_of node1)" "$(kubelet_of node2)"
 	new_pod_works after-kubelet
@@ -117,13 +108,32 @@ test_each_server_of_the_store_dies() {
 	done
 }
 
+# A deleted pod may need longer to return than the usual session of cache=fsync lasts.
+test_change_to_a_longer_session() {
+	finish_writer cached
+	class lasting 'cache=fsync, session_timeout=60'
+	start_writer lasting lasting node2 node1
+}
+
+test_node_is_deleted_without_a_successor() {
+	driver get daemonset/node -o json >"$T/node.json"
+	driver delete daemonset/node
+	awaits delete -n paxfs pods -l app=node
+	kubectl create -f "$T/node.json"
+	await_driver
+	undisturbed
+}
+
+test_anchor_crashes_and_node_is_deleted() {
+	crash anchor
+	driver delete pods -l app=node
+	await_driver
+	undisturbed
+}
+
 test_nothing_is_lost() {
-	local name
-	for name in plain cached; do
-		paxfs put "$(path_of $name)/stop" now
-		awaits 'jsonpath={.status.phase}=Succeeded' pod/{writer,rival}-$name
-		paxfs get "$(path_of $name)/log" | cmp - <(seq "$(kubectl logs "writer-$name")")
-	done
+	finish_writer plain
+	finish_writer lasting
 }
 
 test_an_open_file_survives_a_crash_of_node() {

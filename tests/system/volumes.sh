@@ -133,6 +133,19 @@ test_recursive_removal() {
 	soon holds fsck '.problems == 0'
 }
 
+test_a_killed_removal_leaks_nothing() {
+	local pid before
+	begin
+	seq -f "$V/%g" 1000 | xargs -n 125 -P 8 touch
+	before=$(stat -c %y "$V")
+	"$PAXFS" volume rm --recursive "/$NAME" &
+	pid=$!
+	while [ "$(stat -c %y "$V")" = "$before" ]; do kill -0 $pid; done
+	kill -KILL $pid || note 'the removal has ended before the kill'
+	px volume rm --recursive --missing-ok "/$NAME"
+	until_true 90 holds fsck '.problems == 0 and .orphans == 0'
+}
+
 test_borders() {
 	begin
 	echo text >"$MNT/outside"

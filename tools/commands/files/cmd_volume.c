@@ -303,16 +303,36 @@ static int descend(struct fs *fs, struct slice name, bool make, struct fs_attr *
 	return err || S_ISDIR(dir->mode) ? err : ERR_NOT_DIR;
 }
 
+/* If the command dies, the end of its session makes a mount free the files that it has unlinked. */
+static int open_session(struct cli_session *s)
+{
+	struct kv_client_config cfg = cli_client_config(s);
+	struct msg m = {""};
+	int err;
+
+	cfg.session = cfg.knows_volumes = true;
+	cfg.session_ns = 2 * KV_SESSION_NS_MIN; /* until then, others' deleted files wait for it */
+	cfg.name = "paxfs volume rm";
+	kv_client_close(s->client);
+	s->client = NULL;
+	err = kv_client_open(&cfg, &s->client, &m);
+	return err ? cli_failure(s, err, &m) : CLI_OK;
+}
+
 /* Follows no symlink: any user may have planted one. */
 static int change(struct cli_session *s, void *ctx)
 {
 	const struct volume_args *a = ctx;
 	struct fs_attr dir = {.ino = FS_ROOT_INO};
 	const char *at = a->path.key + strspn(a->path.key, "/");
-	int rc = cli_open_fs(s), err = 0;
+	int rc = CLI_OK, err = 0;
 
-	if (rc == CLI_OK && (a->recursive || a->parents) && s->role < KV_ROLE_ADMIN)
-		rc = cli_lacks_role(s, "admin");
+	if ((a->recursive || a->parents) && s->role < KV_ROLE_ADMIN)
+		return cli_lacks_role(s, "admin");
+	if (a->recursive)
+		rc = open_session(s);
+	if (rc == CLI_OK)
+		rc = cli_open_fs(s);
 	if (rc == CLI_OK)
 		rc = mounted_verify(s, &a->path);
 	while (rc == CLI_OK && !err) {

@@ -52,6 +52,16 @@ static bool send_mount(const struct anchor *a, int socket, const char *text)
 	return anchor_send(socket, &p, text, (int[]){a->fuse_fd, a->state_fd, a->abort_fd, -1});
 }
 
+/* Why the server has not paused, without the advice for `paxfs mount --upgrade`. */
+static const char *refusal(struct anchor *a)
+{
+	char *advice = strstr(a->server.why.text, ", or abort it with --force");
+
+	if (advice)
+		*advice = '\0';
+	return a->server.why.text;
+}
+
 static void drop_heir(struct supervisor *s)
 {
 	anchor_close(&s->heir);
@@ -187,8 +197,8 @@ static void announce(struct supervisor *s)
 	(void)say(s->job.caller, ANCHOR_SERVING, NULL);
 	anchor_close(&s->job.caller);
 	if (s->heir_waits && !a->pausing) {
-		(void)say(s->heir, ANCHOR_REFUSED, a->server.why.text);
-		drop_heir(s);
+		(void)say(s->heir, ANCHOR_REFUSED, refusal(&s->anchor));
+		s->heir_waits = false;
 	}
 }
 
@@ -262,7 +272,7 @@ static void try_to_leave(struct supervisor *s, uint64_t now_ns)
 		return;
 	if (s->to_anchor >= 0) {
 		if (s->pause_ns && a->server.why.text[0])
-			log_warn("still serving " LOG_NAME ": %s", s->texts.volume, a->server.why.text);
+			log_warn("still serving " LOG_NAME ": %s", s->texts.volume, refusal(a));
 		anchor_pause(a, now_ns - s->pod.ended_ns >= FORCE_NS);
 		s->pause_ns = now_ns + NS_PER_S;
 	} else if (now_ns - s->anchored_ns >= NEW_POD_NS) {
@@ -312,6 +322,8 @@ static void turn(struct supervisor *s)
 		return;
 	if (!s->served && a->was_served && a->server.serving && a->server.pid > 0)
 		become_owner(s);
+	if (s->predecessor >= 0 && a->upgrade.program < 0) /* the takeover has failed */
+		_exit(1);
 	if (s->job.locked && s->listener < 0)
 		s->listener = stage_listen(s->job.record.name);
 	if (s->served)

@@ -144,6 +144,15 @@ test_a_new_pod_that_cannot_serve() {
 	node_up node4
 	writer_end
 }
+test_a_failed_takeover_is_repeated() {
+	begin
+	printf '#!/bin/sh\nsleep 0.3 &\n' >"$T/program" # it is reaped before its socket closes
+	chmod +x "$T/program"
+	node_run node2 --paxfs "$T/program"
+	logs node2 'new program has failed'
+	ln -sf "$PAXFS" "$T/program"
+	until_true 30 is_ready node2
+}
 test_a_transaction_delays_an_update() {
 	begin
 	transaction_start

@@ -170,9 +170,10 @@ test_a_transaction_delays_the_end_but_no_other_volume() {
 	pod_term node1
 	logs node1 "handed $V/a over"
 	timeout 30 mkdir "$A/served"
-	transaction_end
+	touch "$T/commit"
 	pod_ends node1
 	node_up node2
+	transaction_end # its last calls may have waited for this pod
 	writer_end
 }
 test_the_new_pod_dies_after_the_old_one_has_saved() {

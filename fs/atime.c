@@ -1,7 +1,7 @@
 /* Access times, lazily: remembered, shown by this mount at once, written in the background, many in
  * one transaction. A time that utimens has set after a read is never overwritten by that read: the
  * inode tells when it was last set, and what is remembered counts only while that has not changed. */
-#include "fs/fs_internal.h"
+#include "fs/data/append_turn.h"
 
 #define FLUSH_NS  (5 * NS_PER_S)
 #define DAY_NS	  (24 * 3600 * (int64_t)NS_PER_S)
@@ -168,7 +168,7 @@ void fs__atime_touch(struct fs *fs, fs_ino ino, const struct fs_inode *rec)
 	p = find(fs, ino);
 	if (!p) {
 		fs__atime_add(fs, ino, rec->atime_set, now);
-	} else if (rec->atime_set >= p->set) { /* else @rec is an old one */
+	} else if (rec->atime_set >= p->set || fs__is_turn(p->set)) { /* else @rec is an old one */
 		p->set = rec->atime_set;
 		p->ns = now;
 	}

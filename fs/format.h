@@ -150,7 +150,7 @@ struct fs_inode {
 	fs_ino parent;
 	uint64_t name_hash;
 	uint64_t cut_version; /* stamp of the last change that made it shorter */
-	uint64_t atime_set; /* stamp of the last change of atime by utimens */
+	uint64_t atime_set; /* stamp of the last change of atime by utimens; or an append's turn */
 };
 
 void fs__inode_encode(uint8_t out[FS_INODE_SIZE], const struct fs_inode *in);

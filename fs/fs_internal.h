@@ -152,6 +152,7 @@ struct fs {
 	bool replaced;			   /* a rescue has lost the file system that was opened */
 	uint64_t hash_mask; /* all ones; tests make ties with fewer */
 	bool scatter; /* for tests of two-phase commit: no new directory stays near its parent */
+	bool no_turns; /* for tests: writes ignore turns and may give up, as in 0.4.0 */
 	uint64_t epoch; /* how many sessions of this mount have ended */
 	struct half_clock store_clock; /* from the stamps of its writes */
 	struct fs_hints hints;

@@ -132,6 +132,7 @@ struct txn_mini {
 	enum txn_purpose purpose; /* until the next reset */
 	bool large; /* for txn_executor.commit: conditions and mutations beyond TXN_*_MAX */
 	bool no_deadline; /* for txn_executor.exec: the client's timeout does not apply */
+	bool keeps_interrupt; /* the fiber stays interrupted even if exec returns the store's answer */
 	bool direct;	  /* the store itself must answer, not the memory of a claim's holder */
 	/* Not 0: it runs under the claims of this session, which must cover all its keys. */
 	uint64_t claimant;

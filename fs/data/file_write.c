@@ -1,6 +1,7 @@
 /* Writing: blocks, size and times in one transaction. */
 #include "base/u64.h"
 #include "fs/claim/claim.h"
+#include "fs/data/append_turn.h"
 #include "fs/pending/pending.h"
 #include "fs/quota.h"
 
@@ -114,6 +115,7 @@ struct effect {
 	uint64_t data_id, cut_version, perm_version, looks;
 	uint8_t xattrs;
 	uint64_t end;
+	uint64_t turn; /* that it ends; 0: none */
 	bool kills, gap;
 	uint16_t perm; /* then */
 };
@@ -146,6 +148,8 @@ static void written(struct fs *fs, struct fs_node *n, const struct effect *x, ui
 		rec.perm = x->perm;
 		rec.perm_version = stamp;
 	}
+	if (x->turn && rec.atime_set == x->turn)
+		rec.atime_set = stamp;
 	rec.holes = rec.holes || x->gap;
 	rec.data_version += n->looks == x->looks;
 	if (rec.xattrs == x->xattrs)
@@ -213,6 +217,8 @@ static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 	fs__add_capability_kill(op, n->ino, &n->seen);
 	x.kills = fs__add_setid_kill(op, n->ino, &n->seen, how->writer, &x.perm);
 	x.gap |= add_gap(op, n, offset, how->append);
+	if (how->append && !how->within)
+		x.turn = fs__turn_add(op, n);
 	mark_stripes(op, n, offset, data.len);
 	txn_max(&op->m, fs__key_slice(&k), FS_F_SIZE, x.end);
 	fs__add_write_times(op, n->ino);
@@ -262,6 +268,8 @@ static int try_piece(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 static int write_piece(struct fs_file *f, uint64_t epoch, uint64_t offset, struct slice data,
 		       const struct fs_write_how *how, uint64_t *end)
 {
+	bool appends = how->append && !how->within;
+	struct fs_appender appender = {0};
 	struct slice now;
 	struct fs_op op;
 	int err;
@@ -270,16 +278,26 @@ static int write_piece(struct fs_file *f, uint64_t epoch, uint64_t offset, struc
 	op.epoch = epoch;
 	op.guard = f->node->ino;
 	for (;;) {
-		if (how->append && !how->within)
+		err = appends ? fs__turn_await(&op, f->node, &appender) : 0;
+		if (appends)
 			offset = f->node->seen.size;
 		now = data;
-		err = try_piece(&op, f->node, offset, &now, how);
+		if (!err)
+			err = try_piece(&op, f->node, offset, &now, how);
 		if (!fs__err_transient(err))
 			break;
+		if (op.r.status == ERR_CONDITION && !f->fs->no_turns) {
+			/* write(2) must not give up with EAGAIN, so only a signal ends these tries. */
+			op.conflicts -= op.conflicts > FS_CONFLICTS_MAX / 2;
+			op.m.keeps_interrupt = true;
+			fs__turn_lost(f->fs, f->node, &appender);
+		}
 		err = fs__op_conflict(&op);
 		if (err)
 			break;
 	}
+	if (!err && op.m.keeps_interrupt) /* after EINTR, a program would write again */
+		fiber_interrupt_clear();
 	fs__op_end(&op);
 	if (!err)
 		*end = offset + now.len;

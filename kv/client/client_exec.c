@@ -169,8 +169,8 @@ static int send_request(struct kv_write *w, struct tsm_request q, struct buf *re
 	}
 	if (fate == 0) {
 		w->undecided = false;
-		if (err == ERR_INTERRUPTED && w->m->no_deadline) /* nothing else would end its retries */
-			fiber_interrupt(fiber_self());
+		if (err == ERR_INTERRUPTED && (w->m->no_deadline || w->m->keeps_interrupt))
+			fiber_interrupt(fiber_self()); /* nothing else would end its retries */
 		return 0;
 	}
 	if (err == ERR_INTERRUPTED && (fate != ERR_OUTCOME || w->m->no_deadline))

@@ -17,7 +17,8 @@
 	X(BANDWIDTH, "narrow links")                                                               \
 	X(MIXED, "the load of cache=fsync, large commits in closed stores, the previous level")    \
 	X(PATCHES, "tallies, patches, mends, copies into cells")                                   \
-	X(SPEED, "parts of blocks in batches, growing pauses of claims")
+	X(SPEED, "parts of blocks in batches, growing pauses of claims")                           \
+	X(TURNS, "turns of appends")
 
 enum sim_generation {
 	SIM_GEN_NONE,

@@ -13,6 +13,7 @@
 #include "kv/session.h"
 #include "net/loop.h"
 #include "tests/sim/faults/sim_evict.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/workloads/sim_close.h"
 #include "tests/sim/workloads/sim_fs_contents.h"
@@ -376,6 +377,7 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 		return err;
 	}
 	(*out)->scatter = true;
+	(*out)->no_turns = !sim_draws(SIM_GEN_TURNS);
 	hsim_take_over(m, *out);
 	if (m->cache_fsync)
 		ysim_tune(*out);

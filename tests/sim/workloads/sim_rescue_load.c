@@ -15,6 +15,7 @@
 #include "kv/session.h"
 #include "net/loop.h"
 #include "tests/sim/faults/sim_rescue.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_places.h"
 #include "tests/sim/workloads/sim_fsync.h"
 
@@ -222,6 +223,7 @@ static void mount_store(struct mount *m, struct sim_client_env *e)
 			b.space = NULL;
 	} while (fs_open(&b, &o, &m->fs, &why) != 0);
 	m->fs->scatter = true;
+	m->fs->no_turns = !sim_draws(SIM_GEN_TURNS);
 	if (o.cache_fsync)
 		ysim_tune(m->fs);
 }

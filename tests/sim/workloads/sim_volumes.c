@@ -9,6 +9,7 @@
 #include "fs/view/fs_view.h"
 #include "fs/volume.h"
 #include "net/loop.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_swarm.h"
 
 #define TENANTS	    3u /* a default mount, cache=close, cache=fsync */
@@ -57,6 +58,7 @@ static void attach(struct tenant *t)
 		b.space = NULL; /* else disks of unknown size keep every change from memory */
 	} while (fs_open(&b, &o, &t->fs, &why) != 0 && fiber_sleep(RETRY_NS) == 0);
 	t->fs->scatter = true;
+	t->fs->no_turns = !sim_draws(SIM_GEN_TURNS);
 }
 
 static void detach(struct tenant *t)

@@ -83,6 +83,11 @@ static void interrupt_aborted_story(struct kcf *f)
 	CHECK_NOT_NULL(kcf_last_cancel(f));
 	CHECK_U64_EQ(f->counter, 1);
 	fiber_interrupt_clear();
+	f->counter = 0;
+	m.no_deadline = false;
+	m.keeps_interrupt = true;
+	CHECK_ERR(txn_exec(kv_client_executor(f->client), &m, &r), ERR_INTERRUPTED);
+	fiber_interrupt_clear();
 	txn_result_release(&r);
 	txn_mini_release(&m);
 }

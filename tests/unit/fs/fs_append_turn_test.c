@@ -1,0 +1,202 @@
+/* Mounts that append to one file in tight loops, over links of different lengths. */
+#include "base/u64.h"
+#include "fs/data/append_turn.h"
+#include "tests/lib/fs_case.h"
+
+#define MOUNTS 8u
+#define MS     NS_PER_MS
+
+static struct writer {
+	struct fsx_mount *m;
+	struct fs_file *file;
+	uint64_t trip_ns, longest_ns, count;
+	bool dies; /* as soon as it has a turn */
+} writers[MOUNTS];
+static unsigned writer_count;
+static uint64_t end_ns;
+static fs_ino ino;
+static int (*real_exec)(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r);
+
+static int far_exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
+{
+	struct writer *w = writers;
+	int err;
+
+	while (&w->m->executor != x)
+		w++;
+	if (w->dies && fs__is_turn(w->file->node->seen.atime_set))
+		return ERR_TIMEOUT;
+	(void)fiber_sleep(w->trip_ns / 2);
+	err = real_exec(x, m, r);
+	(void)fiber_sleep(w->trip_ns / 2);
+	return err;
+}
+
+static void begin(struct fsx_mount *m)
+{
+	writer_count = 0;
+	real_exec = m->executor.exec;
+	ino = fsc_file(m, FS_ROOT_INO, "log", "");
+}
+
+static struct writer *add_writer(struct fsx_mount *m, uint64_t trip_ns)
+{
+	struct writer *w = &writers[writer_count++];
+
+	*w = (struct writer){.m = fsx_mount(m->x), .trip_ns = trip_ns};
+	w->file = fsc_open(w->m, ino, FS_O_WRITE | FS_O_APPEND);
+	return w;
+}
+
+static void append_loop(void *arg)
+{
+	struct writer *w = arg;
+	uint8_t byte = (uint8_t)(w - writers);
+	int err = 0;
+
+	w->m->executor.exec = far_exec;
+	while (!err && w->m->x->now_ns < end_ns) {
+		uint64_t begin_ns = w->m->x->now_ns;
+
+		err = fs_write(w->file, 0, slice_of(&byte, 1), NULL);
+		w->count += !err;
+		w->longest_ns = u64_max(w->longest_ns, w->m->x->now_ns - begin_ns);
+	}
+	CHECK_ERR(err, w->dies ? ERR_TIMEOUT : 0);
+	w->m->executor.exec = real_exec;
+	fs_file_close(w->file);
+}
+
+/* Afterwards the file has each acknowledged byte once, and no turn. */
+static void race(struct fsx_mount *m, uint64_t ns)
+{
+	struct fs_file *f = fsc_open(m, ino, FS_O_READ);
+	uint64_t counts[MOUNTS] = {0};
+	struct buf b = BUF_INIT;
+
+	end_ns = m->x->now_ns + ns;
+	for (unsigned i = 0; i < writer_count; i++)
+		fsx_start(m->x, append_loop, &writers[i]);
+	CHECK_OK(fiber_sleep(ns + 10 * NS_PER_S));
+	CHECK_OK(fs_read(f, 0, WRITE_SIZE_MAX, &b));
+	for (size_t i = 0; i < b.len; i++)
+		counts[b.data[i] % MOUNTS]++;
+	for (unsigned i = 0; i < writer_count; i++)
+		CHECK_U64_EQ(counts[i], writers[i].count);
+	CHECK_FALSE(fs__is_turn(f->node->seen.atime_set));
+	buf_release(&b);
+	fs_file_close(f);
+}
+
+FSC_CASE(a_lone_append_takes_one_request)
+{
+	begin(m);
+	add_writer(m, MS);
+	race(m, 100 * MS);
+	CHECK_U64_EQ(writers[0].count, 100);
+}
+
+FSC_CASE(an_equal_mount_gets_through)
+{
+	begin(m);
+	add_writer(m, MS);
+	add_writer(m, MS);
+	race(m, 500 * MS);
+	CHECK_TRUE(writers[0].longest_ns <= 10 * MS && writers[1].longest_ns <= 10 * MS);
+}
+
+FSC_CASE(a_far_mount_needs_five_round_trips)
+{
+	begin(m);
+	add_writer(m, 20 * MS);
+	add_writer(m, 1500 * MS);
+	race(m, 20 * NS_PER_S);
+	CHECK_TRUE(writers[0].longest_ns <= 2 * writers[1].trip_ns);
+	CHECK_TRUE(writers[1].longest_ns <= 5 * writers[1].trip_ns);
+}
+
+FSC_CASE(far_mounts_get_through_a_crowd)
+{
+	begin(m);
+	for (unsigned i = 0; i < MOUNTS; i++)
+		add_writer(m, (i < 2 ? 50 + i : i) * MS);
+	race(m, 5 * NS_PER_S);
+	for (unsigned i = 0; i < MOUNTS; i++)
+		CHECK_TRUE(writers[i].longest_ns <= 500 * MS);
+}
+
+FSC_CASE(the_turn_of_a_dead_mount_expires)
+{
+	begin(m);
+	add_writer(m, MS);
+	add_writer(m, 10 * MS)->dies = true;
+	race(m, 500 * MS);
+	CHECK_TRUE(writers[0].longest_ns >= 128 * MS && writers[0].count >= 360);
+}
+
+FSC_CASE(an_append_outlasts_a_mount_without_turns)
+{
+	begin(m);
+	add_writer(m, 10 * MS)->m->fs->no_turns = true;
+	add_writer(m, 15 * MS);
+	race(m, 40 * NS_PER_S);
+	CHECK_TRUE(writers[1].m->fs->stats.retries > FS_CONFLICTS_MAX);
+	CHECK_U64_EQ(writers[1].count, 1);
+}
+
+/* As the client does when a signal comes, and the request is executed before its CANCEL. */
+static int signalled_exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
+{
+	int err;
+
+	if (writers[1].count++ < 2)
+		fsc_write(writers[1].file, 0, slice_str("b"));
+	err = real_exec(x, m, r);
+	if (m->keeps_interrupt)
+		fiber_interrupt(fiber_self());
+	return err;
+}
+
+FSC_CASE(a_signal_ends_only_an_append_that_has_lost)
+{
+	struct writer *w = writers;
+
+	begin(m);
+	add_writer(m, 0);
+	add_writer(m, 0);
+	w->m->executor.exec = signalled_exec;
+	CHECK_ERR(fs_write(w->file, 0, slice_str("a"), NULL), ERR_INTERRUPTED);
+	fiber_interrupt_clear();
+	writers[1].count = 1;
+	CHECK_OK(fs_write(w->file, 0, slice_str("a"), NULL));
+	CHECK_FALSE(fiber_interrupted());
+	w->m->executor.exec = real_exec;
+	fsc_contents(m, ino, "bbba");
+	fs_file_close(writers[0].file);
+	fs_file_close(writers[1].file);
+}
+
+FSC_CASE(a_read_after_a_turn_sets_the_access_time)
+{
+	struct fs_inode rec, in_turn;
+
+	begin(m);
+	CHECK_OK(fs__inode_get(m->fs, ino, &rec));
+	in_turn = rec;
+	in_turn.atime_set = 1ull << 63;
+	fs__atime_touch(m->fs, ino, &in_turn);
+	fs__atime_touch(m->fs, ino, &rec);
+	CHECK_TRUE(fsc_attr(m, ino).atime_ns > rec.mtime_ns);
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST(a_lone_append_takes_one_request),
+	CHECK_TEST(an_equal_mount_gets_through),
+	CHECK_TEST(a_far_mount_needs_five_round_trips),
+	CHECK_TEST(far_mounts_get_through_a_crowd),
+	CHECK_TEST(the_turn_of_a_dead_mount_expires),
+	CHECK_TEST(an_append_outlasts_a_mount_without_turns),
+	CHECK_TEST(a_signal_ends_only_an_append_that_has_lost),
+	CHECK_TEST(a_read_after_a_turn_sets_the_access_time),
+};
+CHECK_MAIN(tests)

@@ -73,7 +73,7 @@ test_without_root() {
 test_read_only() {
 	shares_all one reader
 	fails 'Read-only' within reader 'touch new'
-	fails 'Read-only' within reader 'view=$(paxfs txn begin); touch $view/new'
+	fails 'read-only' within reader 'paxfs txn begin'
 	within two 'touch new'
 }
 

@@ -17,8 +17,7 @@ test_wrong_key() {
 	give_revoked_key
 	await_driver
 	pod refused node1 data
-	is_kept_back refused 'FailedMount.*\(credential\|revoked\)'
-	note "$(has_event refused FailedMount)"
+	is_kept_back refused 'FailedMount.*unknown or revoked'
 	give_key mount-key
 	await_driver
 	finds_the_file refused
@@ -42,9 +41,8 @@ test_stopped_store() {
 	pod beside node1 data
 	pod elsewhere node2 data
 	delete_pods leaving
-	is_kept_back beside 'FailedMount.*\(no node\|no majority\)'
-	is_kept_back elsewhere 'FailedMount.*\(no node\|no majority\)'
-	note "$(has_event beside FailedMount; has_event elsewhere FailedMount)"
+	is_kept_back beside 'FailedMount.*no node answers'
+	is_kept_back elsewhere 'FailedMount.*no node answers'
 }
 
 test_the_store_returns() {

@@ -82,7 +82,7 @@ test_an_update_waits_for_a_transaction() {
 
 test_an_update_with_a_wrong_key() {
 	give_revoked_key
-	soon node_logs 'credential\|revoked'
+	soon node_logs 'unknown or revoked'
 	undisturbed
 	new_pod_works beside-wrong-key
 	give_key mount-key

@@ -22,6 +22,13 @@ test_same_bytes_twice_and_no_complaint() {
 	TMPDIR=$T lintian --fail-on error,warning "$T"/one/*.deb
 }
 
+test_the_driver_has_a_package_of_its_own() {
+	make -C "$TREE" --no-print-directory BUILD="$BUILD" DEB_DIR="$T" deb-csi
+	TMPDIR=$T lintian --fail-on error,warning "$T"/paxfs-csi_*.deb
+	make -C "$TREE" --always-make --dry-run BUILD="$BUILD" all >"$T/commands"
+	! grep -E 'protoc-c|-l(nghttp2|protobuf-c|curl)' "$T/commands"
+}
+
 test_the_installed_manual_has_no_broken_link() {
 	local share=$T/stage/opt/share
 	install -D "$TREE/docs/internals/engine.md" "$share/doc/paxfs/engine.md" # as 0.2.0-dev left it

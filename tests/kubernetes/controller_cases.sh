@@ -163,7 +163,7 @@ test_an_old_list_deletes_nothing() {
 	first=$PV
 	filled_claim listed-2
 	second=$PV
-	[[ $first < $second ]] || { second=$first && first=$PV; }
+	[[ $first < $second ]] || second=$first first=$PV
 	PV=$second DIR=/kubernetes/$second CLAIM=pvc/$(field "pv/$second" .spec.claimRef.name)
 	release
 	kubectl annotate "pv/$first" paxfs.csi/created-

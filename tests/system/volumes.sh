@@ -133,6 +133,19 @@ test_recursive_removal() {
 	soon holds fsck '.problems == 0'
 }
 
+test_no_removal_through_a_snapshot() {
+	begin
+	touch "$V/kept"
+	px snapshot create mounted
+	mount2 "$PAXFS" -o snapshot=mounted
+	exits 1 'in a snapshot' px volume rm --recursive "$MNT2/$NAME"
+	exits 1 'in a snapshot' px volume rm --recursive "$MNT/.paxfs/snapshots/mounted/$NAME"
+	umount "$MNT2"
+	px snapshot rm mounted
+	[ -e "$V/kept" ]
+	px volume rm --recursive "$V"
+}
+
 test_a_killed_removal_leaks_nothing() {
 	local pid before
 	begin

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -351,6 +352,14 @@ static int change(struct cli_session *s, void *ctx)
 
 /* ---- the command line ---- */
 
+/* A path in the mount of a snapshot has the key of the live volume. */
+static bool is_read_only(const struct mounted_path *p)
+{
+	struct statvfs v;
+
+	return p->source && statvfs(p->typed, &v) == 0 && (v.f_flag & ST_RDONLY);
+}
+
 static int dispatch(struct volume_args *a, struct cli_line *l)
 {
 	const char *verb = cli_take_verb(l);
@@ -386,6 +395,8 @@ static int dispatch(struct volume_args *a, struct cli_line *l)
 	rc = mounted_resolve(l->words[0], MOUNTED_REFUSE, &a->path);
 	if (rc != CLI_OK)
 		return rc;
+	if (a->recursive && is_read_only(&a->path))
+		return cli_error(CLI_FAILED, "%s lies in a snapshot or a read-only mount", l->words[0]);
 	mounted_choose_store(&a->path, &a->o);
 	return cli_run(&a->o, CLI_ADMIN, change, a);
 }

@@ -20,7 +20,7 @@
 #define ARGS_MAX 32
 
 static _Noreturn void become_command(const struct csi_config *c, const char *const *args, pid_t parent,
-				     int out, int errors)
+				     int errors)
 {
 	const char *argv[ARGS_MAX + 2] = {c->paxfs};
 	sigset_t none;
@@ -32,7 +32,7 @@ static _Noreturn void become_command(const struct csi_config *c, const char *con
 	sigemptyset(&none);
 	sigprocmask(SIG_SETMASK, &none, NULL);
 	if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent &&
-	    freopen("/dev/null", "r", stdin) && dup2(out, STDOUT_FILENO) >= 0 &&
+	    freopen("/dev/null", "r", stdin) && freopen("/dev/null", "w", stdout) &&
 	    dup2(errors, STDERR_FILENO) >= 0)
 		execvp(argv[0], (char *const *)argv);
 	dprintf(errors, "cannot run %s: %s", c->paxfs, strerror(errno));
@@ -81,34 +81,19 @@ static void read_errors(int fd, struct msg *m)
 		msg_set(m, 0, "%.*s", (int)len, text);
 }
 
-static bool read_output(int fd, struct buf *out)
+int csi_command(const struct csi_config *c, const char *const *args, unsigned timeout_s, struct msg *m)
 {
-	char part[16384];
-	ssize_t got;
-
-	for (off_t at = 0; (got = pread(fd, part, sizeof(part), at)) > 0; at += got)
-		buf_add(out, part, (size_t)got);
-	return got == 0 && buf_ok(out);
-}
-
-int csi_command(const struct csi_config *c, const char *const *args, unsigned timeout_s, struct buf *out,
-		struct msg *m)
-{
-	int output = memfd_create("stdout", MFD_CLOEXEC), errors = memfd_create("stderr", MFD_CLOEXEC);
-	pid_t self = getpid(), pid = output < 0 || errors < 0 ? -1 : fork();
+	int errors = memfd_create("stderr", MFD_CLOEXEC);
+	pid_t self = getpid(), pid = errors < 0 ? -1 : fork();
 	int status;
 
 	if (pid == 0)
-		become_command(c, args, self, output, errors);
+		become_command(c, args, self, errors);
 	status = pid < 0 ? err_from_errno(errno) : await_command(pid, timeout_s);
-	if (status >= 0 && out && !read_output(output, out))
-		status = ERR_NOMEM;
 	if (status)
 		msg_set(m, 0, "paxfs %s: %s", args[0], status < 0 ? err_text(status) : "failed");
 	if (status > 0)
 		read_errors(errors, m);
-	if (output >= 0)
-		close(output);
 	if (errors >= 0)
 		close(errors);
 	return status;

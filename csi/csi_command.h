@@ -4,7 +4,6 @@
 
 #include <stdbool.h>
 
-#include "base/buf.h"
 #include "csi/csi_config.h"
 
 /* Runs `paxfs ARGS...` and waits for it. @args ends with NULL; put "--" before text from outside.
@@ -12,13 +11,11 @@
  * SIGCHLD must not be ignored.
  *
  * @timeout_s  the command is killed after this time; 0: never
- * @out        gets standard output appended; may be NULL
  *
  * Returns the exit status, or a negative code if the command has none. Unless that is 0, @m holds the
  * command's standard error as one line of valid UTF-8.
  */
-int csi_command(const struct csi_config *c, const char *const *args, unsigned timeout_s, struct buf *out,
-		struct msg *m);
+int csi_command(const struct csi_config *c, const char *const *args, unsigned timeout_s, struct msg *m);
 
 /* Is @path absolute and shorter than PATH_MAX, with only printable characters and no empty, "." or ".."
  * part? "/" is such a path. */

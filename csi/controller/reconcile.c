@@ -132,7 +132,7 @@ static void report(struct controller *k, int err, json_t *about, const char *rea
 
 static int run(struct controller *k, const char *const *args, unsigned timeout_s)
 {
-	return csi_command(k->config, args, timeout_s, NULL, &k->why) == 0 ? 0 : ERR_IO;
+	return csi_command(k->config, args, timeout_s, &k->why) == 0 ? 0 : ERR_IO;
 }
 
 static int run_with_quota(struct controller *k, const char *verb, const char *option, json_t *volume,

@@ -1,5 +1,6 @@
 /* The pod `anchor`: it keeps a copy of each mount's descriptors (README.md). */
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <string.h>
 #include <sys/file.h>
@@ -151,13 +152,17 @@ static void turn(struct node_anchor *n)
 int csi_anchor_run(const struct csi_config *c, struct msg *m)
 {
 	struct node_anchor n = {.signals = stage_signals(), .ready_file = c->ready_file};
-	int err = stage_dir_open(c->state_dir, m);
+	int lock, err = stage_dir_open(c->state_dir, m);
 	struct rlimit files;
 	bool ends = false;
 
 	if (err)
 		return err;
-	if (flock(stage_dir(), LOCK_EX | LOCK_NB) != 0)
+	/* kubelet makes the directory readable, so any user could lock the directory itself. */
+	lock = openat(stage_dir(), STAGE_ANCHOR ".lock", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+	if (lock < 0)
+		return msg_set(m, ERR_IO, "cannot write to %s: %s", c->state_dir, strerror(errno));
+	if (flock(lock, LOCK_EX | LOCK_NB) != 0)
 		return msg_set(m, ERR_LOCKED, "another anchor uses %s", c->state_dir);
 	if (n.ready_file)
 		(void)unlink(n.ready_file);

@@ -256,7 +256,7 @@ static int settle(const char *path, bool stops, uint64_t end_ns, struct msg *m)
 	}
 }
 
-static int detach_all(const char *path, struct msg *m)
+int staged_detach(const char *path, struct msg *m)
 {
 	while (umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW) == 0)
 		;
@@ -323,7 +323,7 @@ int staged_start(const char *path, const char *volume, const char *options, uint
 	if (!copy_text(t.path, sizeof(t.path), path) || !copy_text(t.volume, sizeof(t.volume), volume) ||
 	    !copy_text(t.options, sizeof(t.options), options))
 		return msg_set(m, ERR_INVAL, "the volume's path or mount options are too long");
-	err = detach_all(path, m);
+	err = staged_detach(path, m);
 	used_ns = u64_min(stage_now_ns() - start_ns, timeout_ns);
 	return err ? err : start_mount(&t, (timeout_ns - used_ns) / NS_PER_MS, m);
 }
@@ -332,5 +332,5 @@ int staged_end(const char *path, uint64_t timeout_ns, struct msg *m)
 {
 	int err = settle(path, true, stage_now_ns() + timeout_ns, m);
 
-	return err ? err : detach_all(path, m);
+	return err ? err : staged_detach(path, m);
 }

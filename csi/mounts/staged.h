@@ -23,5 +23,7 @@ int staged_start(const char *path, const char *volume, const char *options, uint
 		 struct msg *m);
 /* Unmounts whatever is at @path, and waits for the last flush. ERR_BUSY: it goes on; call again. */
 int staged_end(const char *path, uint64_t timeout_ns, struct msg *m);
+/* Detaches all mounts at @path, and waits for nothing. */
+int staged_detach(const char *path, struct msg *m);
 
 #endif

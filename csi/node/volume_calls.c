@@ -59,7 +59,7 @@ static int reach_store(struct grpc_call *call)
 	const char *args[] = {"where", "--timeout", timeout, "/", NULL};
 
 	snprintf(timeout, sizeof(timeout), "%u", grpc_timeout_s(call, STORE_TIMEOUT_S));
-	return csi_command(call->context, args, 0, NULL, &call->error) ? ERR_IO : 0;
+	return csi_command(call->context, args, 0, &call->error) ? ERR_IO : 0;
 }
 
 static int stage(struct grpc_call *call, const struct volume_request *r)
@@ -97,13 +97,6 @@ static bool is_mount_root(int dir, const char *path, struct statx *sx)
 {
 	return statx(dir, path, AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_STATX_DONT_SYNC, 0, sx) == 0 &&
 	       (sx->stx_attributes & STATX_ATTR_MOUNT_ROOT);
-}
-
-static int detach_all(struct grpc_call *call, const char *path)
-{
-	while (umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW) == 0)
-		continue;
-	return errno == EINVAL || errno == ENOENT ? 0 : failed(call, "unmount", path);
 }
 
 /* The set-group-id bit comes last, and says that the volume has its group. */
@@ -151,7 +144,7 @@ static int attach(struct grpc_call *call, const struct volume_request *r, int tr
 	if (!err)
 		err = set_group(call, tree, source_fs.f_flags & ST_RDONLY ? VOLUME_NO_GROUP : r->group);
 	if (!err)
-		err = detach_all(call, target);
+		err = staged_detach(target, &call->error);
 	if (!err && mkdir(target, 0) != 0 && errno != EEXIST)
 		err = failed(call, "create", target);
 	if (!err && move_mount(tree, "", AT_FDCWD, target, MOVE_MOUNT_F_EMPTY_PATH) != 0)
@@ -184,7 +177,7 @@ int volume_call_publish(struct grpc_call *call)
 	if (volume_request_parse(q->volume_id, q->staging_target_path, q->volume_capability, &r, m) ||
 	    volume_request_path(q->target_path, "target path", target, m))
 		return ERR_USAGE;
-	r.read_only = r.read_only || q->readonly;
+	r.read_only = q->readonly;
 	lock = lock_volume(call, q->volume_id);
 	if (lock < 0)
 		return lock;
@@ -220,7 +213,7 @@ static int undo(struct grpc_call *call, int (*step)(struct grpc_call *call, cons
 
 static int unpublish(struct grpc_call *call, const char *path)
 {
-	int err = detach_all(call, path);
+	int err = staged_detach(path, &call->error);
 
 	if (!err && rmdir(path) != 0 && errno != ENOENT)
 		err = failed(call, "remove", path);

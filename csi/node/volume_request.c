@@ -3,6 +3,7 @@
 #include <ctype.h>
 #include <stdio.h>
 
+#include "base/buf.h"
 #include "base/err.h"
 #include "base/parse.h"
 #include "csi/csi_command.h"
@@ -43,8 +44,7 @@ static bool is_allowed(const char *option)
 	return strstr(allowed, word) != NULL;
 }
 
-static int add_flags(ProtobufCBinaryData text, struct volume_request *r, struct buf *options,
-		     struct msg *m)
+static int add_flags(ProtobufCBinaryData text, struct buf *options, struct msg *m)
 {
 	char list[1024], *rest = list;
 
@@ -54,10 +54,6 @@ static int add_flags(ProtobufCBinaryData text, struct volume_request *r, struct 
 		if (!is_allowed(option))
 			return msg_set(m, ERR_USAGE,
 				       "mount option \"%s\" is not allowed: see paxfs-csi(8)", option);
-		if (strcmp(option, "ro") == 0) {
-			r->read_only = true;
-			continue;
-		}
 		buf_add_slice(options, slice_str(option));
 		buf_add_u8(options, ',');
 	}
@@ -82,7 +78,7 @@ static int build_options(const Csi__MountVolume *mount, struct volume_request *r
 	int err = 0;
 
 	for (size_t i = 0; !err && i < mount->n_mount_flags; i++)
-		err = add_flags(mount->mount_flags[i], r, &b, m);
+		err = add_flags(mount->mount_flags[i], &b, m);
 	buf_add_slice(&b, slice_str("nosuid,nodev,subdir=\""));
 	for (const char *c = r->handle; *c; c++)
 		buf_add_slice(&b, *c == '"' ? slice_str("\"\"") : slice_of(c, 1));

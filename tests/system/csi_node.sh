@@ -165,7 +165,7 @@ test_calls_at_once() {
 }
 
 test_fs_group() {
-	FS_GROUP=1999 publish b /b reader ro
+	FS_GROUP=1999 READ_ONLY=1 publish b /b reader
 	exits 1 Read-only touch "$K/pods/reader/f"
 	gives '0 755' stat -c '%g %a' "$MNT/b"
 	FS_GROUP=2000 publish b /b one
@@ -174,6 +174,25 @@ test_fs_group() {
 	exits 1 denied as_user 2001 touch "$K/pods/two/g"
 	gives '2000 2775;2000 644;0 644' stat -c '%g %a' "$MNT"/b{,/f,/name}
 	release b /b reader one two
+}
+
+test_ro_outlasts_a_remount() {
+	FS_GROUP=2000 twice publish a /a one ro
+	mount -i -o remount,bind,rw "$K/pods/one" # as runc 1.2 does for a pod without readOnly
+	exits 1 Read-only touch "$K/pods/one/new"
+	replace_driver
+	gives a cat "$K/pods/one/name"
+	release a /a one
+}
+
+test_only_an_anchor_keeps_another_out() {
+	local old
+	old=$(<"$T/csi-anchor.pid")
+	exits 1 'another anchor' "$CSI" anchor --state-dir "$T/csi"
+	kill "$old"
+	until_true 30 gone "$old"
+	{ flock 8 && csi_spawn anchor --ready-file "$T/anchored"; } 8<"$T/csi"
+	until_true 30 test -e "$T/anchored"
 }
 
 test_a_snapshot() {

@@ -12,11 +12,6 @@
 #define SPAN_SHIFT    27u
 #define TOP_BYTE      ((struct txn_field){.offset = FS_F_ATIME_SET.offset + 7, .width = 1})
 
-static bool has_turns(const struct fs *fs)
-{
-	return !fs->view && !fs->no_turns;
-}
-
 static void count_loss(const struct fs_node *n, struct fs_appender *a)
 {
 	if (a->losses++ == 0)
@@ -66,16 +61,21 @@ static int take(struct fs_op *op, struct fs_node *n, struct fs_appender *a)
 	return 0;
 }
 
-/* A new size shows that somebody ignores the turn: then waiting would not help its owner. */
+/* A new size shows that somebody ignores the turn: then waiting would not help its owner.
+ * A call that fails leaves the turn in place, so the next call continues its wait. */
 static int wait_out(struct fs *fs, struct fs_node *n, struct fs_appender *a)
 {
 	uint64_t turn = n->seen.atime_set, size = n->seen.size;
 	uint64_t span_ns = NS_PER_MS << (turn >> SPAN_SHIFT & SPAN_MAX);
-	uint64_t begin_ns = env_mono_ns(fs->b.env), waited_ns = 0;
+	uint64_t now_ns = env_mono_ns(fs->b.env);
+	uint64_t begin_ns = n->turn == turn ? n->turn_ns : now_ns;
+	uint64_t waited_ns = u64_min(now_ns - begin_ns, span_ns);
 	struct trace_span span;
 	struct fs_inode rec;
 	int err;
 
+	n->turn = turn;
+	n->turn_ns = begin_ns;
 	do {
 		trace_enter(&span, (struct trace_place){.where = TRACE_CONFLICT});
 		err = fiber_sleep(u64_min(NS_PER_MS + waited_ns / 4, span_ns - waited_ns));
@@ -95,7 +95,7 @@ int fs__turn_await(struct fs_op *op, struct fs_node *n, struct fs_appender *a)
 {
 	int err = 0;
 
-	while (!err && has_turns(op->fs)) {
+	while (!err && fs__has_turns(op->fs)) {
 		uint64_t set = n->seen.atime_set;
 
 		if (fs__is_turn(set) && set == a->passes)
@@ -115,7 +115,7 @@ uint64_t fs__turn_add(struct fs_op *op, const struct fs_node *n)
 {
 	uint64_t set = n->seen.atime_set;
 
-	if (!has_turns(op->fs))
+	if (!fs__has_turns(op->fs))
 		return 0;
 	if (!fs__is_turn(set)) { /* with the whole stamp, a loop of utimens could starve appends */
 		fs__if_inode_u64(op, n->ino, TOP_BYTE, set >> 56);

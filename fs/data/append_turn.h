@@ -4,7 +4,7 @@
 
 #include "fs/fs_internal.h"
 
-struct fs_appender { /* of one append; begins as zeros */
+struct fs_appender { /* of one append or truncate; begins as zeros */
 	unsigned losses;     /* failed tries, and others' turns that it has waited for */
 	unsigned turns;	     /* that it has got */
 	uint64_t rank;	     /* higher for an earlier first loss */
@@ -12,6 +12,11 @@ struct fs_appender { /* of one append; begins as zeros */
 	uint64_t try_ns;     /* when its last try began */
 	uint64_t fastest_ns; /* of its failed tries; 0: none has failed */
 };
+
+static inline bool fs__has_turns(const struct fs *fs)
+{
+	return !fs->view && !fs->no_turns;
+}
 
 /* Does this value of an inode's atime_set name a turn? */
 static inline bool fs__is_turn(uint64_t atime_set)

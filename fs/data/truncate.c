@@ -1,5 +1,6 @@
 /* Changing the size. No state shows bytes that lay beyond an end: they go in the transaction that
  * cuts. What a file holds behind its first stripe goes from the tail, stripe by stripe. */
+#include "fs/data/append_turn.h"
 #include "fs/pending/pending.h"
 
 struct resize {
@@ -14,6 +15,7 @@ struct resize {
 	struct fs_stripe_set far; /* of rec.data_id, for rec.data_version */
 	bool far_known;
 	bool sure; /* all of rec is as it was after the last step */
+	struct fs_appender turn;
 };
 
 static int resizable(const struct fs_inode *rec)
@@ -67,6 +69,8 @@ static void add_marks(struct fs_op *op, const struct resize *z, uint64_t size)
 		fs__set_inode(op, z->ino, FS_F_HOLES, 0);
 	else if (fs__leaves_gap(z->rec.size, fs__blocks_end(size)))
 		fs__add_holes(op, z->ino);
+	if (size == z->size && z->turn.passes && z->turn.passes == z->rec.atime_set)
+		fs__set_inode_now(op, z->ino, FS_F_ATIME_SET); /* ends the turn */
 }
 
 static int stepped(struct fs_op *op, struct resize *z, uint64_t size, bool killed,
@@ -211,6 +215,21 @@ static int refresh(struct fs_op *op, struct resize *z)
 	return err == ERR_NOT_FOUND ? ERR_STALE : err;
 }
 
+/* After a lost try. A store that has no space for a turn may still take the cut. */
+static int await_turn(struct fs_op *op, struct resize *z)
+{
+	struct fs_node *n = fs__node_get(op->fs, z->ino);
+	int err;
+
+	if (n->seen.type != FS_T_FILE) /* the node is new */
+		n->seen = z->rec;
+	fs__turn_lost(op->fs, n, &z->turn);
+	err = fs__turn_await(op, n, &z->turn);
+	z->rec = n->seen;
+	fs__node_put(op->fs, n);
+	return err == ERR_NOSPACE || fs__err_transient(err) ? 0 : err;
+}
+
 static int run(struct fs_op *op, struct resize *z)
 {
 	bool done = false;
@@ -218,12 +237,15 @@ static int run(struct fs_op *op, struct resize *z)
 
 	if (!err)
 		err = resizable(&z->rec);
+	z->turn.try_ns = env_mono_ns(op->fs->b.env);
 	while (!err && !done) {
 		err = advance(op, z, &done);
 		if (err == ERR_CONDITION) {
 			err = refresh(op, z);
 			if (!err)
 				err = fs__op_conflict(op);
+			if (!err && fs__has_turns(op->fs))
+				err = await_turn(op, z);
 		} else if (fs__err_transient(err)) {
 			err = fs__op_conflict(op);
 		}

@@ -134,6 +134,70 @@ FSC_CASE(the_turn_of_a_dead_mount_expires)
 	CHECK_TRUE(writers[0].longest_ns >= 128 * MS && writers[0].count >= 360);
 }
 
+static int full_exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
+{
+	return m->mut_count > 0 ? ERR_QUOTA : real_exec(x, m, r);
+}
+
+FSC_CASE(appends_that_fail_wait_once_for_an_abandoned_turn)
+{
+	struct writer *w = writers;
+	uint64_t begin_ns = m->x->now_ns;
+	struct fs_op op;
+
+	begin(m);
+	fs__op_begin(&op, m->fs);
+	fs__set_inode(&op, ino, FS_F_ATIME_SET, UINT64_MAX); /* the longest turn */
+	CHECK_OK(fs__op_exec(&op));
+	fs__op_end(&op);
+	add_writer(m, 0)->m->executor.exec = full_exec;
+	for (unsigned i = 0; i < 3; i++)
+		CHECK_ERR(fs_write(w->file, 0, slice_str("a"), NULL), ERR_QUOTA);
+	w->m->executor.exec = real_exec;
+	CHECK_OK(fs_write(w->file, 0, slice_str("a"), NULL));
+	CHECK_U64_EQ((m->x->now_ns - begin_ns) / NS_PER_S, 32);
+	fs_file_close(w->file);
+}
+
+/* The near mount must not have to wait until the turn expires. */
+static void cut_beside_appends(struct fsx_mount *m, uint64_t from, uint64_t to)
+{
+	struct fs_attr a = {.size = from};
+	struct writer *near, *far;
+
+	begin(m);
+	CHECK_OK(fs_setattr(m->fs, ino, FS_SET_SIZE, &a, NULL));
+	near = add_writer(m, MS);
+	far = add_writer(m, 10 * MS);
+	fs_file_close(far->file);
+	end_ns = m->x->now_ns + 300 * MS;
+	fsx_start(m->x, append_loop, near);
+	far->m->executor.exec = far_exec;
+	a.size = to;
+	CHECK_OK(fs_setattr(far->m->fs, ino, FS_SET_SIZE, &a, NULL));
+	CHECK_TRUE(m->x->now_ns < end_ns);
+	far->m->executor.exec = real_exec;
+	CHECK_OK(fiber_sleep(NS_PER_S));
+	CHECK_TRUE(near->longest_ns <= 50 * MS);
+	a = fsc_attr(m, ino);
+	CHECK_TRUE(a.size > to && a.size < to + near->count);
+}
+
+FSC_CASE(a_small_log_is_emptied)
+{
+	cut_beside_appends(m, 1, 0);
+}
+
+FSC_CASE(a_large_log_is_emptied)
+{
+	cut_beside_appends(m, 3 * STRIPE_SIZE, 0);
+}
+
+FSC_CASE(a_log_is_shortened)
+{
+	cut_beside_appends(m, 1000, 10);
+}
+
 FSC_CASE(an_append_outlasts_a_mount_without_turns)
 {
 	begin(m);
@@ -195,6 +259,10 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_far_mount_needs_five_round_trips),
 	CHECK_TEST(far_mounts_get_through_a_crowd),
 	CHECK_TEST(the_turn_of_a_dead_mount_expires),
+	CHECK_TEST(appends_that_fail_wait_once_for_an_abandoned_turn),
+	CHECK_TEST(a_small_log_is_emptied),
+	CHECK_TEST(a_large_log_is_emptied),
+	CHECK_TEST(a_log_is_shortened),
 	CHECK_TEST(an_append_outlasts_a_mount_without_turns),
 	CHECK_TEST(a_signal_ends_only_an_append_that_has_lost),
 	CHECK_TEST(a_read_after_a_turn_sets_the_access_time),

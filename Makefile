@@ -326,7 +326,8 @@ install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage; LIBDIR=di
 	install -D -m 644 packaging/init/paxfs.sysusers $(DESTDIR)$(SYSUSERS)
 	if [ "$(DESTDIR)$(SBIN)" = /sbin ] && command -v systemd-sysusers; then systemd-sysusers $(SYSUSERS); fi
 
-uninstall: ## Remove what install put there
+uninstall: ## Remove what install and install-csi put there
+	rm -f $(DESTDIR)$(PREFIX)/bin/paxfs-csi $(DESTDIR)$(MAN)/man8/paxfs-csi.8
 	rm -f $(DESTDIR)$(PREFIX)/bin/paxfs $(DESTDIR)$(SBIN)/mount.paxfs \
 		$(DESTDIR)$(SBIN)/mount.fuse.paxfs $(DESTDIR)$(SBIN)/umount.fuse.paxfs
 	rm -f $(addprefix $(DESTDIR)$(MAN)/man?/,$(MAN_PAGES) $(FUNCTION_PAGES) mount.fuse.paxfs.8 umount.fuse.paxfs.8)

@@ -32,7 +32,7 @@ test_the_driver_has_a_package_of_its_own() {
 test_the_installed_manual_has_no_broken_link() {
 	local share=$T/stage/opt/share
 	install -D "$TREE/docs/internals/engine.md" "$share/doc/paxfs/engine.md" # as 0.2.0-dev left it
-	make -C "$TREE" BUILD="$BUILD" PREFIX=/opt DESTDIR="$T/stage" install
+	make -C "$TREE" BUILD="$BUILD" PREFIX=/opt DESTDIR="$T/stage" install install-csi
 	grep 'See /opt/share/doc/paxfs/troubleshooting.md#' "$share/paxfs/alerts.yml"
 	ls "$share"/paxfs/{overview,node}.json
 	cp -r "$share/doc/paxfs" "$T/manual"

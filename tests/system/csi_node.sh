@@ -73,6 +73,7 @@ agrees_with_df() {
 test_each_call_twice() {
 	twice stage a /a
 	twice publish a /a one
+	exits 1 'update the driver' "$PAXFS" mount --upgrade "$K/staging/a"
 	READ_ONLY=1 twice publish a /a two
 	mounts_are 3
 	grep " $K/pods/one fuse.paxfs.subdir rw,nosuid,nodev" /proc/self/mounts

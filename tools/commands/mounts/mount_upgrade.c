@@ -98,7 +98,9 @@ static int tell_no_anchor(const struct mount_row *row)
 		return cli_error(CLI_FAILED, "%s", m.text);
 	w = queue_watch_open(row->owner, row->device, 0);
 	if (w)
-		msg_set(&m, 0, "a node serves it (`paxfs node --mount`): restart that node");
+		msg_set(&m, 0,
+			"another program runs this mount. For `paxfs node --mount`, restart that node. "
+			"For a Kubernetes volume, update the driver");
 	else
 		msg_set(&m, 0,
 			"a mount of version 0.4 or older needs one last remount: restart its service, "

@@ -86,6 +86,7 @@ test_commands() {
 	exits 2 'needs --quota' px volume set "$V"
 	exits 2 quota px volume set "$V" --quota much
 	exits 1 admin as_mount volume set commands --quota 1T
+	exits 1 'not empty' as_mount volume rm commands # it is only an rmdir, which any mount may do
 	rmdir "$V/d"
 	mv "$V" "$MNT/plain/moved"
 	as_mount volume ls | grep ' /plain/moved$'

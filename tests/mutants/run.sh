@@ -40,7 +40,7 @@ build() {
 copy_tree() {
 	rm -rf "$tree"
 	mkdir -p "$tree/tests" "$tree/build"
-	cp -a Makefile "${PRODUCT_FOLDERS[@]}" "$tree/"
+	cp -a Makefile "${PRODUCT_FOLDERS[@]}" csi "$tree/"
 	cp -a tests/sim tests/check tests/lib tests/unit tests/scenario "$tree/tests/"
 	if [ "$BUILD" = build ]; then
 		{ env -C build find "${PRODUCT_FOLDERS[@]}" tests/{sim,check,lib,unit,scenario} -name '*.[od]' -print0 2>/dev/null || true; } |

@@ -28,8 +28,8 @@ down() {
 	rm -rf "${SHARE:?}"/{bin,tree}
 }
 up() {
-	cp "$BUILD/paxfs-csi.tar" "$SHARE/tree/build"
-	"$cluster" tools "$TOOLS"
+	cp "$BUILD/paxfs-csi.tar" "$SHARE/tree/build" || return
+	"$cluster" tools "$TOOLS" || return
 	NODES=2 "$cluster" run "$TOOLS" "$SHARE" sh -c 'touch /up && exec sleep infinity' 9>&- &
 	started=$!
 	trap down EXIT

@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/mono_clock.h"
 #include "csi/csi_config.h"
 #include "csi/mounts/stage_record.h"
 #include "mount/handover/anchor_protocol.h"
@@ -71,7 +72,7 @@ static void hear(const struct node_anchor *n, struct held *h)
 			(void)anchor_send(h->socket, &in.packet, NULL, NULL);
 		anchor_message_release(&in);
 		anchor_close(&h->socket);
-		h->left_ns = stage_now_ns();
+		h->left_ns = mono_clock_ns();
 	}
 }
 
@@ -81,7 +82,7 @@ static bool is_over(const struct held *h)
 
 	if (kernel.fd < 0 || poll(&kernel, 1, 0) == 1)
 		return true;
-	if (stage_now_ns() - h->left_ns < h->hold.packet.ns)
+	if (mono_clock_ns() - h->left_ns < h->hold.packet.ns)
 		return false;
 	log_error("aborting %s: no server has taken it over in time", h->hold.packet.text);
 	(void)!write(h->hold.fds[ABORT_FD], "1", 1);

@@ -11,27 +11,19 @@
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <sys/uio.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/crc32c.h"
 #include "base/env.h"
 #include "base/err.h"
 #include "base/logger.h"
+#include "base/mono_clock.h"
 #include "mount/handover/anchor_protocol.h"
 #include "mount/mount_watchdog.h"
 
 #define NAME_FORMAT "%08" PRIx32 "-%016" PRIx64 ".mount" /* the mount point's CRC, and a time */
 
 static int shared = -1;
-
-uint64_t stage_now_ns(void)
-{
-	struct timespec now;
-
-	clock_gettime(CLOCK_MONOTONIC, &now);
-	return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
-}
 
 int stage_dir_open(const char *path, struct msg *m)
 {
@@ -94,7 +86,7 @@ int stage_connect(const char *name)
 
 static void make_name(const char *path, char name[STAGE_NAME])
 {
-	snprintf(name, STAGE_NAME, NAME_FORMAT, crc32c(0, path, strlen(path)), stage_now_ns());
+	snprintf(name, STAGE_NAME, NAME_FORMAT, crc32c(0, path, strlen(path)), mono_clock_ns());
 }
 
 /* Lists skip an empty file, so nobody else locks it first. */

@@ -38,7 +38,6 @@ struct stage_list {
 	struct stage_record record; /* open until the next step */
 };
 
-uint64_t stage_now_ns(void);
 /* All other functions use this directory. */
 int stage_dir_open(const char *path, struct msg *m);
 int stage_dir(void); /* its descriptor */

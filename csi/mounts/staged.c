@@ -16,6 +16,7 @@
 #include "base/list.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/mono_clock.h"
 #include "base/u64.h"
 #include "csi/mounts/supervisor.h"
 #include "mount/handover/anchor_protocol.h"
@@ -69,7 +70,7 @@ static void attempt_new(struct driver *d, const struct stage_record *r, bool loc
 	memcpy(a->name, r->name, STAGE_NAME);
 	a->round = pod.round;
 	a->pid = pid > 0 ? pid : 0;
-	a->retry_ns = stage_now_ns() + RETRY_NS;
+	a->retry_ns = mono_clock_ns() + RETRY_NS;
 	LIST_INSERT_HEAD(&d->attempts, a, link);
 	d->attempt_count++;
 }
@@ -117,7 +118,7 @@ static struct census scan(struct driver *d, bool resumes)
 	LIST_FOREACH_SAFE(a, &d->attempts, link, next) {
 		if (a->pid)
 			count_own(&c, a->round);
-		else if (stage_now_ns() >= a->retry_ns)
+		else if (mono_clock_ns() >= a->retry_ns)
 			attempt_free(d, a);
 	}
 	return c;
@@ -161,7 +162,7 @@ static void start_service(struct driver *d, void (*serve)(void *ctx), void *ctx)
 static bool leave_round(struct driver *d)
 {
 	struct census c = {.leaving = UINT_MAX};
-	uint64_t moved_ns = stage_now_ns();
+	uint64_t moved_ns = mono_clock_ns();
 
 	(void)eventfd_write(pod.leave, 1);
 	close(pod.leave);
@@ -173,8 +174,8 @@ static bool leave_round(struct driver *d)
 		await_signals(d, SOON_MS);
 		c = scan(d, false);
 		if (c.leaving < before)
-			moved_ns = stage_now_ns();
-		else if (stage_now_ns() - moved_ns >= STALL_NS)
+			moved_ns = mono_clock_ns();
+		else if (mono_clock_ns() - moved_ns >= STALL_NS)
 			c = scan(d, true);
 	}
 	return c.own == 0;
@@ -188,7 +189,7 @@ int staged_run(const struct csi_config *cfg, void (*serve)(void *ctx), void *ctx
 
 	if (err)
 		return err;
-	pod = (struct supervisor_pod){cfg, stage_now_ns(), .leave = eventfd(0, EFD_CLOEXEC)};
+	pod = (struct supervisor_pod){cfg, mono_clock_ns(), .leave = eventfd(0, EFD_CLOEXEC)};
 	if (d.signals < 0 || pod.leave < 0 || prctl(PR_SET_CHILD_SUBREAPER, 1) != 0)
 		return msg_set(m, ERR_IO, "cannot watch processes: %s", strerror(errno));
 	while (!d.ends) {
@@ -197,7 +198,7 @@ int staged_run(const struct csi_config *cfg, void (*serve)(void *ctx), void *ctx
 			start_service(&d, serve, ctx);
 		await_signals(&d, ready ? STAGE_LOOK_MS : SOON_MS);
 	}
-	pod.ended_ns = stage_now_ns();
+	pod.ended_ns = mono_clock_ns();
 	while (!leave_round(&d))
 		;
 	if (d.service && kill(d.service, SIGKILL) == 0)
@@ -251,7 +252,7 @@ static int settle(const char *path, bool stops, uint64_t end_ns, struct msg *m)
 		}
 		if (!why)
 			return 0;
-		if (stage_now_ns() >= end_ns)
+		if (mono_clock_ns() >= end_ns)
 			return msg_set(m, ERR_BUSY, "the volume's mount %s: see `paxfs status`", why);
 	}
 }
@@ -312,7 +313,7 @@ static bool copy_text(char *to, size_t size, const char *text)
 int staged_start(const char *path, const char *volume, const char *options, uint64_t timeout_ns,
 		 struct msg *m)
 {
-	uint64_t start_ns = stage_now_ns(), used_ns;
+	uint64_t start_ns = mono_clock_ns(), used_ns;
 	struct stage_texts t = {0};
 	int err = check(path, volume, options, m);
 
@@ -324,13 +325,13 @@ int staged_start(const char *path, const char *volume, const char *options, uint
 	    !copy_text(t.options, sizeof(t.options), options))
 		return msg_set(m, ERR_INVAL, "the volume's path or mount options are too long");
 	err = staged_detach(path, m);
-	used_ns = u64_min(stage_now_ns() - start_ns, timeout_ns);
+	used_ns = u64_min(mono_clock_ns() - start_ns, timeout_ns);
 	return err ? err : start_mount(&t, (timeout_ns - used_ns) / NS_PER_MS, m);
 }
 
 int staged_end(const char *path, uint64_t timeout_ns, struct msg *m)
 {
-	int err = settle(path, true, stage_now_ns() + timeout_ns, m);
+	int err = settle(path, true, mono_clock_ns() + timeout_ns, m);
 
 	return err ? err : staged_detach(path, m);
 }

@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/logger.h"
+#include "base/mono_clock.h"
 #include "base/u64.h"
 #include "mount/handover/anchor.h"
 
@@ -216,7 +217,7 @@ static void stop(struct anchor *a)
 		return;
 	if (!a->was_served && a->server.pid > 0)
 		(void)kill(a->server.pid, SIGTERM);
-	anchor_stop(a, stage_now_ns());
+	anchor_stop(a, mono_clock_ns());
 }
 
 static void on_connection(struct supervisor *s)
@@ -252,7 +253,7 @@ static void hear_heir(struct supervisor *s)
 static void begin_leaving(struct supervisor *s)
 {
 	s->leaves = true;
-	s->anchored_ns = stage_now_ns();
+	s->anchored_ns = mono_clock_ns();
 	if (!s->pod.ended_ns)
 		s->pod.ended_ns = s->anchored_ns;
 	anchor_close(&s->pod.leave);
@@ -316,7 +317,7 @@ static void turn(struct supervisor *s)
 {
 	struct anchor *a = &s->anchor;
 	struct pollfd polls[ANCHOR_POLLS];
-	bool timed = anchor_step(a, stage_now_ns(), polls) != UINT64_MAX;
+	bool timed = anchor_step(a, mono_clock_ns(), polls) != UINT64_MAX;
 
 	if (a->over)
 		return;
@@ -329,7 +330,7 @@ static void turn(struct supervisor *s)
 	if (s->served)
 		announce(s);
 	if (s->leaves)
-		try_to_leave(s, stage_now_ns());
+		try_to_leave(s, mono_clock_ns());
 	await_events(s, polls, timed || s->leaves || s->to_anchor < 0 || s->listener < 0);
 }
 
@@ -355,7 +356,7 @@ static void adopt(struct supervisor *s)
 		close(r->fd);
 		r->fd = anchor_message_take(&lock, 0);
 	}
-	anchor_adopt(&s->anchor, &hold, fd, stage_now_ns());
+	anchor_adopt(&s->anchor, &hold, fd, mono_clock_ns());
 }
 
 /* kubelet's connection and the volume's lock file must close with the caller. */

@@ -11,12 +11,12 @@
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/err.h"
 #include "base/list.h"
 #include "base/logger.h"
+#include "base/mono_clock.h"
 #include "base/u64.h"
 #include "mount/handover/anchor.h"
 #include "mount/mount.h"
@@ -33,14 +33,6 @@ struct parent {
 	pid_t last; /* the last server that had the mount; 0 once it has ended, with: */
 	int status;
 };
-
-static uint64_t now_ns(void)
-{
-	struct timespec t;
-
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
-}
 
 int anchor_own_program(void)
 {
@@ -132,7 +124,7 @@ static bool reap(struct parent *p)
 static void listen_for_commands(struct parent *p)
 {
 	struct sockaddr_un address;
-	socklen_t len = anchor_address(p->anchor.device, now_ns(), &address);
+	socklen_t len = anchor_address(p->anchor.device, mono_clock_ns(), &address);
 
 	p->listener = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	if (p->listener >= 0 && bind(p->listener, (struct sockaddr *)&address, len) == 0 &&
@@ -167,7 +159,7 @@ static void on_hangup(struct anchor *a)
 	if (own.sa_handler != SIG_DFL)
 		own.sa_handler(SIGHUP); /* reopens the log */
 	else if (a->stops == 0 && (a->pausing || !a->server.serving))
-		anchor_stop(a, now_ns()); /* the terminal has gone, and a successor must know */
+		anchor_stop(a, mono_clock_ns()); /* the terminal has gone, and a successor must know */
 	if (a->server.greeted)
 		signal_server(&a->server, SIGHUP);
 	if (a->next.greeted)
@@ -185,7 +177,7 @@ static void on_signal(struct parent *p, int signum)
 	} else if (signum == SIGTERM || signum == SIGINT) {
 		if (!a->was_served) /* it may have no loop yet */
 			signal_server(&a->server, signum);
-		anchor_stop(a, now_ns());
+		anchor_stop(a, mono_clock_ns());
 	} else if (signum == SIGCONT || a->server.serving) {
 		signal_server(&a->server, signum);
 	}
@@ -218,7 +210,7 @@ static void turn(struct parent *p)
 {
 	struct anchor *a = &p->anchor;
 	struct pollfd polls[2 + ANCHOR_POLLS] = {{p->signals, POLLIN, 0}, {-1, POLLIN, 0}};
-	uint64_t now = now_ns(), due_ns = anchor_step(a, now, polls + 2);
+	uint64_t now = mono_clock_ns(), due_ns = anchor_step(a, now, polls + 2);
 	uint64_t wait_ms = (u64_max(due_ns, now) - now) / NS_PER_MS + 1;
 
 	if (a->over)
@@ -233,7 +225,7 @@ static void turn(struct parent *p)
 		int fd = accept4(p->listener, NULL, NULL, SOCK_CLOEXEC);
 
 		if (fd >= 0)
-			anchor_add_command(a, fd, now_ns());
+			anchor_add_command(a, fd, mono_clock_ns());
 	}
 	take_signals(p);
 }

@@ -8,7 +8,7 @@ cd "${1:-$here/../..}"
 # shellcheck source=tests/lint/common.sh
 . "$here/common.sh"
 
-calls='time|clock|clock_gettime|gettimeofday|localtime|gmtime|nanosleep|sleep|usleep'
+calls='time|clock|clock_gettime|mono_clock_ns|gettimeofday|localtime|gmtime|nanosleep|sleep|usleep'
 calls+='|rand|random|srand|srandom|rand_r|drand48|getrandom|getentropy|arc4random[a-z_]*'
 calls+='|open|openat|creat|fopen|close|read|pread|readv|write|pwrite|writev|fsync|fdatasync'
 calls+='|unlink|mkdir|mmap|ioctl|stat|fstat'

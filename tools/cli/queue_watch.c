@@ -4,11 +4,11 @@
 #include <poll.h>
 #include <signal.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/env.h"
 #include "base/mem.h"
+#include "base/mono_clock.h"
 #include "base/u64.h"
 #include "observe/health/status_size.h"
 #include "tools/output/progress_line.h"
@@ -16,14 +16,6 @@
 #define LOOK_MS	   10
 #define QUIET_NS   NS_PER_S /* a shorter wait shows no progress */
 #define DISCARD_NS (10 * NS_PER_S)
-
-static uint64_t now_ns(void)
-{
-	struct timespec t;
-
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
-}
 
 /* The pid of a local store's mount is that of its anchor, which leads the server's session. */
 static bool belongs_to(pid_t server, pid_t mount)
@@ -103,9 +95,9 @@ static void take_status(struct queue_watch *w, const struct queue_status *s)
 	if (!w->heard)
 		w->batch = s->batch_last;
 	if (s->state == QUEUE_ENDING)
-		w->shrank_ns = now_ns() - u64_min(s->stalled_ns, now_ns());
+		w->shrank_ns = mono_clock_ns() - u64_min(s->stalled_ns, mono_clock_ns());
 	else if (s->batch_done > w->status.batch_done || s->bytes < w->status.bytes)
-		w->shrank_ns = now_ns();
+		w->shrank_ns = mono_clock_ns();
 	w->status = *s;
 	w->heard = true;
 	w->asked = false;
@@ -161,13 +153,13 @@ static void show(struct progress_line *line, uint64_t bytes, uint64_t stalled_ns
 	if (stalled_ns >= 3 * NS_PER_S)
 		msg_add(&text, "; no progress for %llu s",
 			(unsigned long long)(stalled_ns / NS_PER_S));
-	progress_line_show(line, &text, now_ns());
+	progress_line_show(line, &text, mono_clock_ns());
 }
 
 struct queue_outcome queue_watch_wait(struct queue_watch *list, uint64_t stall_ns)
 {
 	struct progress_line line = {0};
-	uint64_t begin_ns = now_ns(), shrank_ns;
+	uint64_t begin_ns = mono_clock_ns(), shrank_ns;
 	struct queue_outcome o;
 
 	for (struct queue_watch *w = list; w; w = w->next) {
@@ -177,10 +169,10 @@ struct queue_outcome queue_watch_wait(struct queue_watch *list, uint64_t stall_n
 	}
 	for (;;) {
 		o = ask_all(list, &shrank_ns);
-		if (!o.stalled || (stall_ns && now_ns() - shrank_ns >= stall_ns))
+		if (!o.stalled || (stall_ns && mono_clock_ns() - shrank_ns >= stall_ns))
 			break;
-		if (now_ns() - begin_ns >= QUIET_NS)
-			show(&line, o.bytes, now_ns() - shrank_ns);
+		if (mono_clock_ns() - begin_ns >= QUIET_NS)
+			show(&line, o.bytes, mono_clock_ns() - shrank_ns);
 		(void)poll(NULL, 0, LOOK_MS);
 	}
 	progress_line_clear(&line);
@@ -190,12 +182,12 @@ struct queue_outcome queue_watch_wait(struct queue_watch *list, uint64_t stall_n
 /* The signal repeats: the mount may not have had a first one. */
 struct queue_outcome queue_watch_discard(struct queue_watch *list)
 {
-	uint64_t end_ns = now_ns() + DISCARD_NS, shrank_ns;
+	uint64_t end_ns = mono_clock_ns() + DISCARD_NS, shrank_ns;
 
 	for (;;) {
 		struct queue_outcome o = ask_all(list, &shrank_ns);
 
-		if (!o.stalled || now_ns() >= end_ns)
+		if (!o.stalled || mono_clock_ns() >= end_ns)
 			return o;
 		for (const struct queue_watch *w = list; w; w = w->next)
 			if (!w->done && w->pid > 0 && w->status.state == QUEUE_ENDING &&

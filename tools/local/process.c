@@ -12,13 +12,13 @@
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/crc32c.h"
 #include "base/env.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/mono_clock.h"
 #include "tools/cli/caller.h"
 #include "tools/local/process.h"
 
@@ -27,14 +27,6 @@
 #define LOOK_MS	  100 /* a signal between a look at the flag and poll() is seen after that */
 #define STAND_IN  "pids.lock"
 #define STOPPING  "stopping\n" /* appended to the pid file before SIGTERM */
-
-static uint64_t now_ns(void)
-{
-	struct timespec t;
-
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
-}
 
 /* ---- interrupts ---- */
 
@@ -234,12 +226,12 @@ bool process_denied(const char *pid_path)
 static bool wait_gone(int pidfd, uint64_t timeout_ns)
 {
 	struct pollfd p = {.fd = pidfd, .events = POLLIN};
-	uint64_t now = now_ns(), end = now + timeout_ns;
+	uint64_t now = mono_clock_ns(), end = now + timeout_ns;
 	int n;
 
 	do {
 		n = poll(&p, 1, (int)((end - now) / NS_PER_MS));
-		now = now_ns();
+		now = mono_clock_ns();
 	} while (n < 0 && errno == EINTR && now < end);
 	return n > 0;
 }
@@ -351,14 +343,14 @@ static int read_line(int fd, uint64_t timeout_ns, char line[256])
 {
 	size_t len = 0;
 	struct pollfd p = {.fd = fd, .events = POLLIN};
-	uint64_t end = now_ns() + timeout_ns;
+	uint64_t end = mono_clock_ns() + timeout_ns;
 
 	for (;;) {
 		ssize_t n;
 
 		if (interrupted)
 			return ERR_INTERRUPTED;
-		if (now_ns() >= end)
+		if (mono_clock_ns() >= end)
 			return ERR_TIMEOUT;
 		p.revents = 0;
 		if (poll(&p, 1, LOOK_MS) < 0 && errno != EINTR)

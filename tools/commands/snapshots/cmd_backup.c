@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/mono_clock.h"
 #include "kv/snapshots.h"
 #include "observe/health/status_size.h"
 #include "tools/backup/archive_files.h"
@@ -59,18 +60,10 @@ struct backup_args {
 
 /* ---- progress and results ---- */
 
-static uint64_t now_ns(void)
-{
-	struct timespec t;
-
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
-}
-
 static void show_progress(struct backup_args *a, const struct msg *text)
 {
-	if (a->shows && now_ns() - a->began_ns >= SILENCE_NS)
-		progress_line_show(&a->line, text, now_ns());
+	if (a->shows && mono_clock_ns() - a->began_ns >= SILENCE_NS)
+		progress_line_show(&a->line, text, mono_clock_ns());
 }
 
 static int tick(struct backup_progress *p)
@@ -79,9 +72,9 @@ static int tick(struct backup_progress *p)
 	char size[16];
 	struct msg text;
 
-	if (now_ns() - a->ticked_ns < TICK_NS)
+	if (mono_clock_ns() - a->ticked_ns < TICK_NS)
 		return 0;
-	a->ticked_ns = now_ns();
+	a->ticked_ns = mono_clock_ns();
 	status_size(size, p->bytes);
 	msg_set(&text, 0, "%s: %s", a->doing, size);
 	status_size(size, a->total);
@@ -631,7 +624,7 @@ static int parse(struct backup_args *a, int argc, char **argv, const char *help)
 		return l.status;
 	a->words = (const char *const *)l.words;
 	a->word_count = (uint32_t)l.count;
-	a->began_ns = now_ns();
+	a->began_ns = mono_clock_ns();
 	a->shows = (a->shows || isatty(STDERR_FILENO)) && !a->quiet;
 	if (a->path && !*a->path)
 		return cli_usage(a->command, "--path needs a path");

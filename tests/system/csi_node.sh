@@ -192,7 +192,7 @@ test_only_an_anchor_keeps_another_out() {
 	exits 1 'another anchor' "$CSI" anchor --state-dir "$T/csi"
 	kill "$old"
 	until_true 30 gone "$old"
-	{ flock 8 && csi_spawn anchor --ready-file "$T/anchored"; } 8<"$T/csi"
+	{ flock 8; csi_spawn anchor --ready-file "$T/anchored"; } 8<"$T/csi"
 	until_true 30 test -e "$T/anchored"
 }
 

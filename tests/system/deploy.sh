@@ -243,7 +243,8 @@ test_an_upgrade() {
 test_a_fourth_node() {
 	follow 'Add a node'
 	on n1 paxfs nodes | grep 10.0.0.3:7401
-	on n1 paxfs fsck
+	# Orphans wait until the aborted mounts' sessions expire, a minute after the last change of leader.
+	until_true 150 on n1 paxfs fsck
 }
 test_a_forgotten_node_needs_an_empty_directory() {
 	local id

@@ -26,7 +26,21 @@ static uint64_t age_of(const struct board *b, const struct board_mount *m)
 	return env_mono_ns(b->tracer.env) - m->heard_ns;
 }
 
-/* A connection holds one place, and nobody displaces a mount that still reports. */
+static bool has_recent_loss(const struct board *b, const struct board_mount *m)
+{
+	return m->has_lost && m->lost_age_ns + age_of(b, m) < BOARD_LOSS_NS;
+}
+
+static bool goes_before(const struct board *b, const struct board_mount *m,
+			const struct board_mount *other)
+{
+	if (has_recent_loss(b, m) != has_recent_loss(b, other))
+		return has_recent_loss(b, other);
+	return m->heard_ns < other->heard_ns;
+}
+
+/* A connection holds one place. A report with a recent loss outranks one without. Among equals,
+ * nobody displaces a mount that still reports. */
 static struct board_mount *place_for(struct board *b, const struct board_mount *new)
 {
 	struct board_mount *oldest = b->mounts, *oldest_own = NULL;
@@ -35,16 +49,18 @@ static struct board_mount *place_for(struct board *b, const struct board_mount *
 	for (struct board_mount *m = b->mounts; m < b->mounts + BOARD_MOUNTS_MAX; m++) {
 		if (m->conn == new->conn || (m->instance == new->instance && m->pass == new->pass))
 			return m;
-		if (m->heard_ns < oldest->heard_ns)
+		if (goes_before(b, m, oldest))
 			oldest = m;
 		if (!new->pass || m->pass != new->pass)
 			continue;
 		own++;
-		if (!oldest_own || m->heard_ns < oldest_own->heard_ns)
+		if (!oldest_own || goes_before(b, m, oldest_own))
 			oldest_own = m;
 	}
 	if (oldest_own && own >= BOARD_PASS_MAX)
 		oldest = oldest_own;
+	if (has_recent_loss(b, new) != has_recent_loss(b, oldest))
+		return has_recent_loss(b, new) ? oldest : NULL;
 	if (oldest->digest.len && age_of(b, oldest) < DIGEST_IDLE_NS + SLOW_SILENT_NS)
 		return NULL;
 	return oldest;
@@ -94,7 +110,7 @@ void board_metrics(void *board, struct metrics *out)
 	uint64_t count = 0;
 
 	for (const struct board_mount *m = b->mounts; m < b->mounts + BOARD_MOUNTS_MAX; m++)
-		count += m->has_lost && m->lost_age_ns + age_of(b, m) < BOARD_LOSS_NS;
+		count += has_recent_loss(b, m);
 	metrics_put(out, METRIC_mounts_with_lost_changes, NULL, NULL, count);
 }
 

@@ -120,6 +120,36 @@ static void one_pass_leaves_room_for_others(void)
 	CHECK_OK(tell(0, 999, 999));
 }
 
+static void losses_take_all_places(int node, uint64_t places)
+{
+	digest.lost = 0;
+	for (uint64_t i = 1; i <= places; i++)
+		CHECK_OK(tell(node, i, i));
+	digest.lost = 1;
+	digest.lost_age_ns = BOARD_LOSS_NS;
+	CHECK_ERR(tell(node, 999, 999), ERR_BUSY);
+	digest.lost_age_ns = 0;
+	CHECK_OK(tell(node, 1, 1));
+	digest.lost = 0;
+	for (uint64_t i = 2; i <= places; i++) /* now the loss is the oldest report */
+		CHECK_OK(tell(node, i, i));
+	digest.lost = 1;
+	for (uint64_t i = 1; i <= places; i++)
+		CHECK_INT_EQ(tell(node, 1000 + i, 1000 + i), i < places ? 0 : ERR_BUSY);
+	digest.lost = 0;
+	now_ns += 2 * DIGEST_IDLE_NS;
+	CHECK_ERR(tell(node, 999, 999), ERR_BUSY);
+	now_ns += BOARD_LOSS_NS;
+	CHECK_OK(tell(node, 999, 999));
+}
+
+static void a_recent_loss_outranks_other_reports(void)
+{
+	losses_take_all_places(0, BOARD_MOUNTS_MAX);
+	pass = 1;
+	losses_take_all_places(1, BOARD_PASS_MAX);
+}
+
 static void a_console_gets_short_answers(void)
 {
 	struct kv_observe_hook *h = &nodes[0].topics.hook;
@@ -235,6 +265,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, the_newest_digest_counts),
 	CHECK_TEST_WITH(setup, teardown, nobody_displaces_a_living_mount),
 	CHECK_TEST_WITH(setup, teardown, one_pass_leaves_room_for_others),
+	CHECK_TEST_WITH(setup, teardown, a_recent_loss_outranks_other_reports),
 	CHECK_TEST_WITH(setup, teardown, a_console_gets_short_answers),
 	CHECK_TEST_WITH(setup, teardown, transactions_follow_the_released_fields),
 	CHECK_TEST_WITH(setup, teardown, the_largest_digest_fits),

@@ -253,6 +253,8 @@ static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 		return o->snapshot[0] ? 0 : msg_set(m, ERR_USAGE, "option snapshot needs a name");
 	if (take_text(item, "subdir=", &o->subdir))
 		return o->subdir[0] ? 0 : msg_set(m, ERR_USAGE, "option subdir needs a path");
+	if (strncmp(item, "fsname=", 7) == 0 && strchr(item, ',')) /* it would pass for hosts */
+		return msg_set(m, ERR_USAGE, "option fsname needs a name without a comma");
 	if (take_text(item, "keyfile=", &o->key_file) || take_text(item, "fsname=", &o->fsname) ||
 	    take_text(item, "metrics=", &o->metrics))
 		return 0;

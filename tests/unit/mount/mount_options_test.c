@@ -44,6 +44,8 @@ static void quotes_protect_commas(void)
 		CHECK_STR_EQ(o.subdir, cases[i][1]);
 	}
 	CHECK_FALSE(o.read_only || o.exec || o.dev || o.suid);
+	CHECK_ERR(mount_options_parse(&o, "fsname=\"a,b\"", &m), ERR_USAGE);
+	CHECK_CONTAINS(m.text, "without a comma");
 }
 
 static void takes_what_it_knows(void)

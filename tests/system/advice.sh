@@ -90,7 +90,7 @@ test_damaged_log_in_a_closed_store() {
 test_steps_after_a_rescue() {
 	node_kill 2
 	node_kill 3
-	exits 0 'make a token' px rescue -e "$(at 1)" --dead 2,3,4 --yes
+	exits 0 'make a token.*paxfs join' px rescue -e "$(at 1)" --dead 2,3,4 --yes
 	listed_steps >steps
 	grep fsck steps | timeout 120 bash -e
 	for name in a b; do

@@ -29,6 +29,7 @@ test_refusals() {
 	three_nodes 3
 	exits 2 'name the lost nodes' rescue
 	exits 2 dead rescue --dead 2,,3
+	exits 1 'nothing to rescue' rescue --dead none --dry-run
 	exits 1 'know no node 9' rescue --dead 9
 	exits 1 'node 3 is not dead' rescue --dead 3 --yes
 	node_kill 3

@@ -138,9 +138,11 @@ void rescue_print_next_steps(const struct kv_rescue *r)
 	       closed ? ", make a token and copy it to that machine" : "");
 	if (closed)
 		printf("       paxfs access grant node NAME --endpoints %s >NAME.token\n", address);
-	printf("       paxfs node --join %s --data EMPTY_DIR%s\n"
-	       "  3. If the dead nodes still have their data, wipe them before they boot.\n",
-	       address, closed ? " --token-file NAME.token" : "");
+	printf("       paxfs node --join %s --data EMPTY_DIR%s\n", address,
+	       closed ? " --token-file NAME.token" : "");
+	if (closed)
+		puts("     Or run the node as a service: `paxfs join --token-file NAME.token`.");
+	puts("  3. If the dead nodes still have their data, wipe them before they boot.");
 }
 
 /* ---- JSON ---- */

@@ -227,7 +227,9 @@ static int finish(struct rotating *x)
 	fputs("These clients know only the old key, and will fail at their next connection:\n"
 	      "  mounts and commands of paxfs 0.4.0 or older (see `paxfs clients`)\n"
 	      "  machines that have not used the store since the rotation\n"
-	      "  programs that start with a key file from before the rotation\n",
+	      "  programs that start with a key file from before the rotation\n"
+	      "First put the new key into the line `cluster` of each mount's key file and each\n"
+	      "Kubernetes Secret. Running mounts need it after a crash or an upgrade.\n",
 	      x->out);
 	if (agree(x, "Type \"yes\" to drop the old key: ") != CLI_OK)
 		return CLI_FAILED;

@@ -76,6 +76,8 @@ static int decide(struct cli_session *s, const struct rescue_args *a, struct kv_
 	struct msg m = {""};
 	int rc = CLI_OK;
 
+	if (!r->needed && !r->repeated && kv_id_set_is_empty(&a->cfg.dead))
+		return cli_error(CLI_FAILED, "nothing to rescue: no node is dead or salvaged");
 	if (!r->needed && !r->repeated)
 		return cli_error(CLI_FAILED, "every group still has a majority: use `paxfs nodes "
 					     "replace`, which loses nothing");

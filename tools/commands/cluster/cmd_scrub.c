@@ -301,7 +301,8 @@ int cmd_scrub(int argc, char **argv)
 		{"-w, --wait", "show the progress, and then the findings", .set = &s.waits},
 		{"--status", "start nothing; show the running or the last scrub", .set = &s.looks},
 		{"--recount",
-		 "only count the records of each copy, and renew a tally that no copy matches",
+		 "only count the records of each copy, and renew a\n"
+		 "tally that no copy matches",
 		 .set = &recounts},
 		{"-y, --yes", "recount even though nodes are missing", .set = &s.agreed},
 		{0}};

@@ -150,21 +150,12 @@ static void turn(struct node_anchor *n)
 	}
 }
 
-int csi_anchor_run(const struct csi_config *c, struct msg *m)
+static int hold_mounts(const struct csi_config *c, struct msg *m)
 {
 	struct node_anchor n = {.signals = stage_signals(), .ready_file = c->ready_file};
-	int lock, err = stage_dir_open(c->state_dir, m);
 	struct rlimit files;
 	bool ends = false;
 
-	if (err)
-		return err;
-	/* kubelet makes the directory readable, so any user could lock the directory itself. */
-	lock = openat(stage_dir(), STAGE_ANCHOR ".lock", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-	if (lock < 0)
-		return msg_set(m, ERR_IO, "cannot write to %s: %s", c->state_dir, strerror(errno));
-	if (flock(lock, LOCK_EX | LOCK_NB) != 0)
-		return msg_set(m, ERR_LOCKED, "another anchor uses %s", c->state_dir);
 	if (n.ready_file)
 		(void)unlink(n.ready_file);
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0)
@@ -182,4 +173,22 @@ int csi_anchor_run(const struct csi_config *c, struct msg *m)
 	}
 	mem_free(n.all);
 	return 0;
+}
+
+int csi_anchor_run(const struct csi_config *c, struct msg *m)
+{
+	int lock, err = stage_dir_open(c->state_dir, m);
+
+	if (err)
+		return err;
+	/* kubelet makes the directory readable, so any user could lock the directory itself. */
+	lock = openat(stage_dir(), STAGE_ANCHOR ".lock", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+	if (lock < 0)
+		return msg_set(m, ERR_IO, "cannot write to %s: %s", c->state_dir, strerror(errno));
+	if (flock(lock, LOCK_EX | LOCK_NB) == 0)
+		err = hold_mounts(c, m);
+	else
+		err = msg_set(m, ERR_LOCKED, "another anchor uses %s", c->state_dir);
+	close(lock);
+	return err;
 }

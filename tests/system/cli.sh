@@ -131,7 +131,7 @@ ends() {
 	shift 2
 	"$PAXFS" "$@" <>"$T/silent" >"$T/ends.out" 2>&1 &
 	p=$!
-	until_true 10 catches_signals $p
+	until_true 30 "${READY:-catches_signals}" $p
 	begin=$EPOCHREALTIME
 	kill "-$signal" $p
 	until_true 10 gone $p || kill -KILL $p
@@ -139,6 +139,7 @@ ends() {
 	[ $rc -eq "$status" ] || die "$*: status $rc after SIG$signal, not $status: $(cat "$T/ends.out")"
 	[ $((${EPOCHREALTIME/./} - ${begin/./})) -lt 5000000 ] || die "$*: ended late after SIG$signal"
 }
+has_read_many_replies() { awk '$1 == "syscr:" { exit $2 < 300 }' "/proc/$1/io"; }
 test_signals_end_what_waits() {
 	use_store
 	mkfifo "$T/silent" "$T/fifo"
@@ -151,7 +152,7 @@ test_signals_end_what_waits() {
 	ends INT 130 watch s/k
 	ends INT 130 get s/k -e 127.0.0.1:1 -t 0
 	ends TERM 32 fsck -e 127.0.0.1:1 -t 0
-	ends INT 0 bench -d 60 -k 9
+	READY=has_read_many_replies ends INT 0 bench -d 60 -k 9
 	[ "$("$PAXFS" get s/k)" = 1 ]
 }
 server_catches_signals() { catches_signals "$(server_of "$1")"; }

@@ -176,6 +176,8 @@ void engine_snapshot_free(struct engine_snapshot *s); /* takes NULL */
 int engine_install_begin(struct engine_group *g);
 int engine_install_chunk(struct engine_group *g, struct slice chunk);
 int engine_install_finish(struct engine_group *g, uint64_t applied_slot);
+/* Whether the reserve pays for the group's snapshots and patches from now on. Any thread. */
+void engine_install_on_loan(struct engine_group *g, bool on_loan);
 /* Why the last call refused, for people: "chunk 3, byte 5120: ...". Lives until the next one. */
 const char *engine_install_why(const struct engine_group *g);
 /* Finds up to @max whole blocks in a chunk, which may be damaged, and returns their number. An

@@ -34,6 +34,11 @@ const char *engine_install_why(const struct engine_group *g)
 	return g->install ? g->install->why.text : "no snapshot is being installed";
 }
 
+void engine_install_on_loan(struct engine_group *g, bool on_loan)
+{
+	atomic_store(&g->installs_on_loan, on_loan);
+}
+
 int engine_install_begin(struct engine_group *g)
 {
 	int err;

@@ -92,6 +92,7 @@ struct engine_group {
 	_Atomic uint64_t applied, durable;
 	struct engine_layer *batch;
 	struct engine_install *install; /* NULL: none is going on */
+	atomic_bool installs_on_loan;
 	struct engine_changes changes;
 	struct engine_patching patch;
 };

@@ -190,13 +190,15 @@ void rocks__patch_ended(struct engine_group *g)
 
 /* ---- installing ---- */
 
-/* A second state is new data: the reserve does not pay for it. */
+/* A second state is new data: the reserve pays for it only as a loan. */
 int rocks__install_room(struct engine_group *base, uint64_t bytes)
 {
 	struct rocks *r = rocks_of(base->engine);
 	struct engine_space s = {0};
 
 	rocks__space(base->engine, &s);
+	if (atomic_load(&base->installs_on_loan))
+		s.free += rocks__reserve_offers(r, ROCKS_FOR_FLUSH);
 	return rocks__starved(r) || (s.total > 0 && s.free < s.unflushed + bytes) ? ERR_NOSPACE : 0;
 }
 

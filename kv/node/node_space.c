@@ -139,6 +139,14 @@ void kv__space_encode(struct kv_node *n, struct buf *out)
 
 /* ---- what others send ---- */
 
+void kv__space_offered(struct node_group *g, uint64_t bytes)
+{
+	struct kv_node *n = g->node;
+
+	g->space.on_loan = n->groups[g->id] && n->space.own.account.exhausted &&
+			   space_lends(&n->space, kv__group_bytes(g), bytes);
+}
+
 bool kv__space_fits(struct node_group *g, bool learner, bool begins, uint64_t bytes)
 {
 	struct kv_node *n = g->node;
@@ -146,6 +154,9 @@ bool kv__space_fits(struct node_group *g, bool learner, bool begins, uint64_t by
 
 	if (!fits)
 		n->space.unfit_ns = env_mono_ns(n->env);
+	g->space.on_loan &= !learner;
+	fits |= g->space.on_loan && space_fits_on_loan(&n->space, bytes);
+	engine_install_on_loan(kv_apply_engine(g->apply), g->space.on_loan);
 	if (!learner)
 		g->space.lacks_ns = fits ? 0 : env_mono_ns(n->env);
 	return fits;

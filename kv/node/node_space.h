@@ -12,6 +12,7 @@ struct group_space {
 	uint64_t lacks_ns; /* when a state transfer last found too little space; 0: it has not */
 	uint64_t lacks_slot; /* of that state, if the log may still bring as much; or 0 */
 	uint64_t outruns_ns; /* since when writers wait for a follower; 0: they do not */
+	bool on_loan;	     /* the reserve pays for its next state */
 };
 
 /* ---- node_space.c: this node's disk ---- */
@@ -20,6 +21,8 @@ void kv__space_begin(struct kv_node *n); /* the node is up */
 /* The account, at most @age_ns old. */
 const struct kv_account *kv__space_look(struct kv_node *n, uint64_t age_ns);
 void kv__space_encode(struct kv_node *n, struct buf *out); /* answers KV_REPORT_SPACE */
+/* A source offers this member a whole copy of @bytes. That decides on a loan, also for a patch. */
+void kv__space_offered(struct node_group *g, uint64_t bytes);
 /* As space_fits, by a fresh account. */
 bool kv__space_fits(struct node_group *g, bool learner, bool begins, uint64_t bytes);
 /* On the apply thread, before an entry of another leader: waits while a full disk frees space. */

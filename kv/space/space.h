@@ -103,6 +103,9 @@ bool space_is_ample(const struct space_ledger *s, const struct kv_account *a);
 bool space_takes(const struct space_ledger *s, uint64_t bytes, bool needed);
 /* May a state transfer go on? @bytes: its size if it @begins; later 0. */
 bool space_fits(const struct space_ledger *s, bool learner, bool begins, uint64_t bytes);
+/* Does the reserve pay for a member's transfer? It holds @own bytes of a group that now has @offered. */
+bool space_lends(const struct space_ledger *s, uint64_t own, uint64_t offered);
+bool space_fits_on_loan(const struct space_ledger *s, uint64_t bytes); /* as space_fits */
 
 /* ---- space_admit.c: the members' disks. A verdict is 0, ERR_BUSY or ERR_NOSPACE ---- */
 int space_admit(struct space_ledger *s, const struct space_request *r); /* 0 charges the members */

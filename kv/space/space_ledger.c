@@ -5,6 +5,8 @@
 #define BUDGET_MIN  5u	/* segments of the log */
 #define BUDGET_PART 16u /* of the free space */
 #define AMPLE	    64u /* segments */
+#define LEFT_PART   4	/* of a segment: the balance that a member's transfer leaves */
+#define SHRUNK_PART 4u	/* of a group; a smaller difference may be an error of the estimates */
 
 static uint64_t positive(int64_t n)
 {
@@ -103,8 +105,23 @@ bool space_takes(const struct space_ledger *s, uint64_t bytes, bool needed)
  * then. */
 bool space_fits(const struct space_ledger *s, bool learner, bool begins, uint64_t bytes)
 {
-	int64_t least = learner ? segments(s, SPACE_RECOVERED) : segments(s, 1) / 4;
+	int64_t least = learner ? segments(s, SPACE_RECOVERED) : segments(s, 1) / LEFT_PART;
 
 	return learner && begins ? s->surplus >= (int64_t)bytes
 				 : s->balance - least >= (int64_t)(bytes + s->fetching);
+}
+
+/* Only a transfer brings the deletes that would make space for it. The loan is for a disk on which no
+ * further delete would help: nothing fits, or the group is all but empty. */
+bool space_lends(const struct space_ledger *s, uint64_t own, uint64_t offered)
+{
+	int64_t left = segments(s, 1) / LEFT_PART;
+
+	return offered < own - own / SHRUNK_PART &&
+	       s->balance < (offered <= (uint64_t)left ? 2 * left : left);
+}
+
+bool space_fits_on_loan(const struct space_ledger *s, uint64_t bytes)
+{
+	return space_takes(s, bytes + s->fetching, true);
 }

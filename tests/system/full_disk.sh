@@ -91,6 +91,36 @@ test_all_disks_are_taken() {
 	is_needed 1 2
 	same_and_clean
 }
+miss_deletes() { # miss_deletes KEPT_MIB: node 3 is dead and behind the logs, and its disk is full
+	new_store 1 tmpfs:600 tmpfs:600 tmpfs:600
+	put_many kept "$1"
+	put_many old 128
+	"$PROG/replicasame" "$EP" 60 flush
+	node_kill 3 TERM
+	first=$(free_mib "$MNT")
+	put_many older 64
+	remove old
+	until_true 60 offers $((first + 96))
+}
+catches_up_by() { # catches_up_by patch|snapshot: the other program keeps its space
+	take_disk 3
+	serve 3
+	until_true 90 grep -q "group=1: $1 of slot .* installed" "$T/data/n3.log"
+	until_true 60 has_reserve 3
+	until_true 60 all_count
+	nothing_lost
+	same_and_clean
+}
+test_a_patch_frees_a_full_member() {
+	miss_deletes 80 # the reserve cannot pay for a whole copy
+	catches_up_by patch
+}
+test_a_smaller_copy_frees_a_full_member() {
+	miss_deletes 16
+	for i in 1 2; do node_kill $i TERM; done # they forget what has changed
+	for i in 1 2; do serve $i; done
+	catches_up_by snapshot
+}
 test_a_start_without_a_reserve_waits() {
 	new_store 2 tmpfs:420
 	put_many kept 16

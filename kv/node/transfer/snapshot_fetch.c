@@ -244,6 +244,8 @@ static int fetch_chunks(struct snapshot_fetch *f, struct buf *reply)
 		err = call(f, reply, &r);
 		if (!err)
 			f->group->space.lacks_slot = f->repair ? 0 : r.applied;
+		if (!err && f->transfer == 0 && !f->patch.least)
+			kv__space_offered(f->group, r.bytes_total);
 		if (!err && f->repair && f->transfer == 0)
 			err = begin_repair(f, &r);
 		else if (!err && f->transfer == 0 &&
@@ -313,6 +315,7 @@ void kv__take_state(struct node_group *g, uint64_t slot, const struct kv_time *t
 	g->node->groups[g->id] = g;
 	g->membership.has_rubbish = g->membership.retiring = false;
 	g->estimated_ns = g->flush_ticket = 0;
+	g->space.on_loan = false;
 	kv__groups_share(g->node);
 	kv_replica_installed(g->replica, slot, t);
 }
@@ -456,6 +459,7 @@ static void start(struct node_group *g, uint32_t from, bool only_patch)
 		make_room(n, g, from);
 		return;
 	}
+	g->space.on_loan &= space_is_recent(g->space.lacks_ns, env_mono_ns(n->env), SPACE_LACKS_NS);
 	f = mem_must_alloc(sizeof(*f));
 	f->group = g;
 	f->from = from;

@@ -110,6 +110,21 @@ static void entries_and_states_fit_to_the_byte(void)
 		CHECK_INT_EQ(space_takes(&ledger, 2200 + over, true), !over);
 		CHECK_INT_EQ(space_fits(&ledger, true, true, 1370 + over), !over);
 		CHECK_INT_EQ(space_fits(&ledger, false, true, 1955 + over), !over);
+		CHECK_INT_EQ(space_fits_on_loan(&ledger, 2180 + over), !over);
+	}
+}
+
+static void only_a_shrunk_group_on_a_full_disk_borrows(void)
+{
+	static const struct {
+		uint64_t free, offered;
+		bool lends;
+	} rows[] = {{0, 749, true}, {0, 750, false}, {24, 26, true},
+		    {25, 26, false}, {49, 25, true}, {50, 25, false}};
+
+	for (size_t i = 0; i < ROWS(rows); i++) {
+		look((struct space_figures){.free = rows[i].free}, 1, 1);
+		CHECK_INT_EQ(space_lends(&ledger, 1000, rows[i].offered), rows[i].lends);
 	}
 }
 
@@ -135,6 +150,7 @@ static void the_audit_finds_wrong_accounts(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(figures_give_accounts),
+	CHECK_TEST(only_a_shrunk_group_on_a_full_disk_borrows),
 	CHECK_TEST_WITH(setup, NULL, the_node_gets_its_orders),
 	CHECK_TEST_WITH(setup, NULL, exhaustion_ends_with_space_or_time),
 	CHECK_TEST_WITH(setup, NULL, entries_and_states_fit_to_the_byte),

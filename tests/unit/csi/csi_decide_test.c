@@ -30,7 +30,8 @@ static json_t *change(json_t *object, const char *patch)
 	json_t *parsed;
 
 	for (char *c = text; *c; c++)
-		*c = *c == '\'' ? '"' : *c;
+		if (*c == '\'')
+			*c = '"';
 	parsed = kube_parse(text, strlen(text));
 	CHECK_OK(json_object_update_recursive(object, parsed));
 	json_decref(parsed);

@@ -20,6 +20,19 @@ static struct kv_members members_of(struct kv_node *n, uint32_t group)
 	return s.epoch > listed->epoch ? ids : listed->members;
 }
 
+bool kv__has_left(const struct node_group *g)
+{
+	struct kv_node *n = g->node;
+	const struct kv_members ids = members_of(n, g->id);
+	struct paxos_status s;
+
+	if (kv_members_have(&ids, n->cfg.id) ||
+	    kv_members_have(&n->roster.groups[g->id].target, n->cfg.id))
+		return false;
+	kv_replica_status(g->replica, env_mono_ns(n->env), &s);
+	return !s.member;
+}
+
 /* ---- accounts ---- */
 
 void kv__credit_asked(struct kv_node *n, uint32_t id, struct space_credit *c)
@@ -153,6 +166,8 @@ int kv__admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes)
 
 	if (group >= n->group_count)
 		return 0;
+	if (need == KV_NEED_SENT && kv__has_left(n->list[group]))
+		return space_is_ample(&n->space, kv__space_look(n, KV_SPACE_OLD_NS)) ? 0 : ERR_NOSPACE;
 	if (need == KV_NEED_SENT)
 		return takes(n, bytes, false) || takes(n, bytes, is_needed(n, group)) ? 0
 										      : ERR_NOSPACE;

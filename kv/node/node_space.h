@@ -32,6 +32,8 @@ bool kv__space_for_log(void *ctx, uint64_t bytes); /* of struct wal_config */
 int kv__dir_write(struct kv_node *n, const char *name, struct slice payload, struct msg *m);
 
 /* ---- node_admit.c: the members' disks ---- */
+/* The group has moved off this node. The replica still learns entries, but no leader counts its disk. */
+bool kv__has_left(const struct node_group *g);
 int kv__admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes); /* of kv_replica_io */
 /* An account of node @id is being made: all that is admitted from now on is not in it. */
 void kv__credit_asked(struct kv_node *n, uint32_t id, struct space_credit *c);

@@ -131,6 +131,7 @@ test_recursive_removal() {
 	wait $first
 	[ ! -e "$V" ]
 	rm "$MNT/alias" "$MNT/beside/kept"
+	rmdir "$MNT/beside"
 	soon holds fsck '.problems == 0'
 }
 

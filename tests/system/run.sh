@@ -50,8 +50,8 @@ for name in "$@"; do
 done
 
 # They mostly wait, for disks and for timeouts: LANES at a time. Each has a store, mounts and ports of its own.
-# `package` and the tests of BOOTED run after the others, because compressors and lintian would take their processors.
-BOOTED='deploy boot leave rolling' # in turn, on one Debian root
+# `package` runs after the others, because compressors and lintian would take their processors.
+BOOTED='deploy boot leave rolling' # in a lane of their own, on one Debian root
 LANES=${LANES:-3}
 work=$(mktemp -d "${TMPDIR:-/tmp}/paxfs-system.XXXXXX") || cannot "no scratch directory"
 trap 'umount -l "$work/memory" 2>/dev/null; rm -rf "$work"' EXIT
@@ -83,14 +83,13 @@ lane() {
 	done
 }
 for _ in $(seq "$LANES"); do lane "$@" & done
-wait
-[[ " $* " != *" package "* ]] || run_one package &
 for name in $BOOTED; do
 	[[ " $* " = *" $name "* ]] || continue
 	[ -d "$work/memory" ] || mount --mkdir -t tmpfs root "$work/memory"
 	DEBIAN_ROOT=${DEBIAN_ROOT:-$work/memory/root} run_one "$name"
 done
 wait
+[[ " $* " != *" package "* ]] || run_one package
 
 for name in "$@"; do
 	read -r p _ f _ <"$work/$name.verdict" || f=1

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "fs/data/append_turn.h"
 #include "fs/fs_internal.h"
 #include "kv/kv.h"
 #include "kv/session.h"
@@ -87,6 +88,11 @@ static bool is_mark(const struct txn_mut *u)
 	return u->kind == TXN_SET && u->key.p[10] == 'I' && u->field.offset == HOLES_AT;
 }
 
+static bool takes_turn(const struct txn_mut *u)
+{
+	return u->kind == TXN_MAX && u->field.offset == FS_F_ATIME_SET.offset && fs__is_turn(u->number);
+}
+
 /* Names, inodes, attributes, data; not numbers reserved, nor what is tidied up. */
 bool fsim__changes_tree(const struct txn_mini *m, uint64_t *inode_made)
 {
@@ -97,7 +103,8 @@ bool fsim__changes_tree(const struct txn_mini *m, uint64_t *inode_made)
 
 		if (k.len < TXN_KEY_HEAD)
 			continue;
-		yes |= memchr("DIXB", k.p[10], 4) != NULL && !is_mark(&m->muts[i]);
+		yes |= memchr("DIXB", k.p[10], 4) != NULL && !is_mark(&m->muts[i]) &&
+		       !takes_turn(&m->muts[i]);
 		if (k.p[10] == 'I' && m->muts[i].kind == TXN_PUT) {
 			*inode_made = 0;
 			for (unsigned b = 2; b < 10; b++)

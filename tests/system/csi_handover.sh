@@ -78,6 +78,7 @@ transaction_start() { # in b
 	until_true 60 test -e "$T/begun"
 }
 transaction_end() { touch "$T/commit" && wait "$TRANSACTION" && [ "$(<"$MNT$V/b/kept")" = kept ]; }
+has_exited() { grep ') Z ' "/proc/$1/stat" || gone "$1"; }
 is_dead() { timeout 30 mkdir "$1/late" 2>&1 | grep -E 'not connected|connection abort'; }
 
 test_start() {
@@ -188,7 +189,7 @@ test_the_new_pod_dies_after_the_old_one_has_saved() {
 	logs node1 'waits for transaction'
 	kill -STOP "$(server_in node2 b)"
 	touch "$T/commit"
-	until_true 60 grep ') Z ' "/proc/$old/stat"
+	until_true 60 has_exited "$old"
 	pod_kill anchor1
 	pod_kill node2
 	transaction_end

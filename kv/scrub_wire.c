@@ -136,8 +136,11 @@ void kv_scrub_vote_encode(struct buf *out, const struct kv_scrub_vote *v)
 	enc_u64(out, v->crc);
 	enc_u64(out, v->bytes);
 	place_encode(out, &v->end);
-	if (v->tally)
-		enc_u64(out, v->tally);
+	if (!v->tally)
+		return;
+	enc_u64(out, v->tally);
+	enc_u64(out, v->records);
+	enc_bool(out, v->trusted);
 }
 
 int kv_scrub_vote_decode(struct slice in, struct kv_scrub_vote *out)
@@ -153,6 +156,8 @@ int kv_scrub_vote_decode(struct slice in, struct kv_scrub_vote *out)
 	out->bytes = dec_u64(&d);
 	place_decode(&d, &out->end);
 	out->tally = dec_rest(&d).len > 0 ? dec_u64(&d) : 0;
+	out->records = out->tally ? dec_u64(&d) : 0;
+	out->trusted = out->tally && dec_bool(&d);
 	return dec_end(&d);
 }
 

@@ -94,6 +94,8 @@ struct kv_scrub_vote { /* KV_NODE_VOTE. NONE abstains; BUSY says that another wi
 	uint64_t bytes;
 	struct kv_scrub_place end;
 	uint64_t tally; /* its digest, as of the CHECK; 0: the replica has none */
+	uint64_t records; /* in that tally */
+	bool trusted;	  /* a majority has once had the same tally as this replica */
 };
 void kv_scrub_vote_encode(struct buf *out, const struct kv_scrub_vote *v);
 int kv_scrub_vote_decode(struct slice in, struct kv_scrub_vote *out); /* ERR_PROTO */

@@ -32,10 +32,15 @@ struct engine_check *apply_scrub_check(struct engine_group *g, struct slice comm
 	struct engine_check *check = NULL;
 	struct kv_scrub_command c;
 	struct engine_tally t;
+	uint64_t records = 0;
 
-	(void)engine_tally_get(g, &t);
+	if (engine_tally_get(g, &t))
+		for (unsigned i = 0; i < TABLE_COUNT; i++)
+			records += t.tables[i].records;
 	enc_u64(tally, engine_tally_digest(&t));
 	enc_u64(tally, engine_tally_era(g));
+	enc_u64(tally, records);
+	enc_bool(tally, engine_tally_state(g) == TALLY_TRUSTED);
 	buf_must(tally);
 	if (kv_scrub_command_decode(command, &c) == 0 && c.limit > 0)
 		(void)engine_check_new(g, c.record.at.table, slice_of(c.record.at.key, c.record.at.len),

@@ -11,7 +11,7 @@ bool apply_scrub_command(struct engine_group *g, uint64_t slot, struct slice com
 			 struct buf *seen);
 
 /* Of the committed state; the caller's. NULL: @command asks for none, or this replica abstains.
- * Appends the digest and the era of the tally to @tally. */
+ * Appends to @tally the tally's digest, era and records, and whether it is trusted. */
 struct engine_check *apply_scrub_check(struct engine_group *g, struct slice command,
 				       struct buf *tally);
 

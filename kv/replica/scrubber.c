@@ -182,6 +182,28 @@ static enum kv_scrub_fault fault_of(const struct kv_scrubber_voter *v, const str
 	return agree(&v->vote, t->best) ? KV_SCRUB_ABSENT : KV_SCRUB_DIVERGED;
 }
 
+/* Copies from before the first count may lack the same records, and still match their tallies. */
+static bool may_be_only_whole_copy(const struct kv_scrubber *s, const struct kv_scrub_vote *v,
+				   const struct tally *t)
+{
+	if (!v->tally)
+		return true;
+	for (const struct kv_scrubber_voter *o = s->voters; o < s->voters + s->voter_count; o++)
+		if (o->vote.tally && agree(&o->vote, t->best) &&
+		    (o->vote.tally == v->tally || o->vote.records > v->records))
+			return false;
+	return !v->trusted;
+}
+
+static bool may_stop(struct kv_scrubber *s, const struct kv_scrubber_voter *v, const struct tally *t)
+{
+	const struct kv_scrub_note *n = note_of(&s->record, v->node);
+
+	if ((n && n->stopped) || t->sound < t->majority)
+		return false;
+	return v->vote.kind == KV_VOTE_UNREADABLE || !may_be_only_whole_copy(s, &v->vote, t);
+}
+
 static bool is_connected(const struct paxos_status *p, uint32_t node)
 {
 	for (uint32_t i = 0; i < p->member_count; i++)
@@ -288,13 +310,9 @@ static bool needs_count(struct kv_scrubber *s, const struct tally *t, uint32_t l
 {
 	if (s->next.counts || !t->best || (!t->best->tally && level < KV_LEVEL_5))
 		return false;
-	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++) {
-		const struct kv_scrub_note *n = note_of(&s->record, v->node);
-
+	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++)
 		s->next.counts |= fault_of(v, t) >= KV_SCRUB_DIVERGED &&
-				  (!is_left_damaged(&s->record, v->node) ||
-				   (t->sound >= t->majority && !n->stopped));
-	}
+				  (!is_left_damaged(&s->record, v->node) || may_stop(s, v, t));
 	return s->next.counts;
 }
 
@@ -318,7 +336,7 @@ static void convict(struct kv_scrubber *s, const struct tally *t, uint64_t now_n
 		n = note_add(&s->next.record, v->node);
 		n->fault = fault_of(v, t);
 		n->outcome = KV_SCRUB_LEFT;
-		if (n->stopped || t->sound < t->majority)
+		if (!may_stop(s, v, t))
 			continue;
 		n->stopped = true;
 		n->outcome = KV_SCRUB_AWAITED;

@@ -7,6 +7,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "kv/engine/engine_tally.h"
+
 static bool spoil_file(int fd, char fill)
 {
 	off_t size = lseek(fd, 0, SEEK_END);
@@ -40,4 +42,26 @@ bool spoil_run(const char *dir, const char *pattern, char fill)
 	}
 	globfree(&files);
 	return any;
+}
+
+int spoil_group(const char *engine_dir, unsigned group)
+{
+	struct engine_group *g;
+	struct engine *e;
+	int err = engine_rocks_open(&(struct engine_config){.dir = engine_dir}, &e, NULL);
+
+	if (err)
+		return err;
+	g = engine_group_open(e, group);
+	err = engine_has_tally(g) ? 0 : engine_recount(g);
+	if (!err) {
+		engine_tally_trust(g, engine_tally_era(g));
+		engine_begin(g);
+		engine_put(g, TABLE_BLOCK, slice_str("only here"), slice_str("x"));
+		engine_commit(g, engine_applied(g));
+		err = engine_flush(e);
+	}
+	engine_group_close(g);
+	engine_close(e);
+	return err;
 }

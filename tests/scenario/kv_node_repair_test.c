@@ -157,18 +157,8 @@ static void a_stalled_source_holds_nobody_up(void)
 
 static void diverge(uint32_t id)
 {
-	struct engine_group *g;
-	struct engine *e;
-
 	CHECK_OK(kvf_stop(&f, id));
-	CHECK_OK(engine_rocks_open(&(struct engine_config){.dir = path_of(id, "engine")}, &e, NULL));
-	g = engine_group_open(e, 1);
-	engine_begin(g);
-	engine_put(g, TABLE_BLOCK, slice_str("only here"), slice_str("x"));
-	engine_commit(g, engine_applied(g));
-	CHECK_OK(engine_flush(e));
-	engine_group_close(g);
-	engine_close(e);
+	CHECK_OK(spoil_group(path_of(id, "engine"), 1));
 	CHECK_OK(kvf_start(&f, id));
 }
 

@@ -1,5 +1,6 @@
 #include "tests/sim/sim_scrub.h"
 
+#include "kv/engine/engine_tally.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/scrubber.h"
 #include "tests/sim/faults/sim_attack.h"
@@ -14,7 +15,8 @@
 
 static struct {
 	uint32_t group, node; /* node 0: nothing is planted */
-	bool found;
+	bool trusted;	      /* its tally, before; only then must the majority replace it */
+	bool noted, stopped;
 	uint64_t repairs; /* of that node, before */
 } plant;
 
@@ -57,10 +59,14 @@ SIM_WRAP(const struct kv_scrub_command *, kv_scrubber_tick,
 		    !(n->fault == KV_SCRUB_DISPUTED && plant.node))
 			sim_violation("a scrub says, without two checks for it, that node %u %s",
 				      n->node, kv_scrub_fault_text(n->fault));
+		plant.noted |= n->node == plant.node && n->fault == KV_SCRUB_DIVERGED;
+		if (n->fault == KV_SCRUB_DIVERGED && c->stop == n->node &&
+		    sim_level_in_force() < KV_LEVEL_5 && !plant.trusted)
+			sim_violation("a scrub replaces node %u, which has the most records", n->node);
 	}
 	sim_tally.feats[SIM_FEAT_SCRUBBED] += s->record.running && !c->record.running;
 	sim_tally.feats[SIM_FEAT_CONVICTED] += c->stop != 0;
-	plant.found |= c->stop && c->stop == plant.node;
+	plant.stopped |= c->stop && c->stop == plant.node;
 	return c;
 }
 
@@ -96,7 +102,7 @@ static bool is_converged(void)
 
 static bool is_found(void)
 {
-	return plant.found;
+	return plant.stopped || (plant.noted && !plant.trusted);
 }
 
 static bool is_repaired(void)
@@ -150,6 +156,7 @@ void sim_scrub_plant(void)
 	sim_trace("node %u gets a record in group %u that no other has", plant.node, group);
 	g = kv_apply_engine(sim_node_of(plant.node)->kv->groups[group]->apply);
 	plant.repairs = sim_node_of(plant.node)->kv->repair.repairs;
+	plant.trusted = engine_tally_state(g) == TALLY_TRUSTED;
 	engine_begin(g);
 	engine_put(g, TABLE_STATE, slice_str(PLANTED), slice_str("x"));
 	engine_commit(g, engine_applied(g));
@@ -161,6 +168,8 @@ void sim_scrub_plant(void)
 	if (!sim_run_until(is_found, FIND_MAX_NS))
 		sim_violation("no scrub finds the divergence of node %u in group %u", plant.node, group);
 	sim_scrub_stop();
+	if (!plant.stopped)
+		return;
 	if (!sim_run_until(is_repaired, FIND_MAX_NS) || !sim_run_until(is_converged, FIND_MAX_NS))
 		sim_violation("node %u still differs in group %u", plant.node, group);
 	sim_tally.feats[SIM_FEAT_PLANTED]++;

@@ -90,4 +90,30 @@ test_a_recount_wants_all_nodes() {
 	exits 1 'node 2 does not answer.*--yes' px scrub --recount
 	exits 1 'the copy on node 2 was not counted' px scrub --recount --yes
 }
+third_copy_is_kept() {
+	exits 1 'node 3 differs from the majority: NOT repaired.*only +whole +one' px scrub --wait -t 60
+	never_logs 3 'this replica is damaged'
+	soon px groups lead 1 3
+	[ "$(px get key)" = value ]
+}
+test_short_copies_of_the_last_release_replace_no_whole_one() {
+	clear_away
+	PAXFS=$LEVEL4 found 3 1
+	px put key value
+	soon px scrub --wait # all copies have the key
+	for n in 1 2 3; do node_kill $n TERM; done
+	for n in 1 2; do "$PROG/diverge" "$T/data/n$n" 1 old; done
+	for n in 1 2 3; do serve $n; done
+	soon all_serving
+	third_copy_is_kept
+	px upgrade --finish
+	soon exits 1 '6 of 6 copies are counted, 5 confirmed' px scrub --status
+	third_copy_is_kept
+	px groups members 1 3
+	soon px groups members 1 1,2,3
+	for n in 1 2; do
+		soon px groups lead 1 $n
+		nothing_is_lost
+	done
+}
 run_tests

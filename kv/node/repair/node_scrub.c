@@ -224,8 +224,7 @@ static void tend_checks(struct kv_node *n, uint64_t now_ns)
 }
 
 /* Any CHECK ends the group's earlier ones. Learners have no vote. */
-static void queue_check(struct node_group *g, const struct kv_scrub_command *command,
-			struct kv_job *job)
+static void queue_check(struct node_group *g, const struct kv_scrub_vote *tally, struct kv_job *job)
 {
 	struct kv_node *n = g->node;
 	struct scrub_check **at = &n->scrub.checks, *c;
@@ -241,9 +240,7 @@ static void queue_check(struct node_group *g, const struct kv_scrub_command *com
 	c->group = g;
 	c->check = job->check;
 	job->check = NULL;
-	c->vote.group = g->id;
-	c->vote.id = command->id;
-	c->vote.tally = g->scrub.tally.own.digest;
+	c->vote = *tally;
 	send_beat(c);
 }
 
@@ -361,6 +358,7 @@ static void take_command(struct node_group *g, struct kv_job *job)
 	struct kv_scrubber *s = g->scrub.scrubber;
 	struct kv_time t = kv__now(g->node);
 	struct kv_scrub_command c;
+	struct kv_scrub_vote tally;
 
 	if (kv_scrub_command_decode(buf_slice(&job->scrub), &c) != 0)
 		return;
@@ -368,8 +366,8 @@ static void take_command(struct node_group *g, struct kv_job *job)
 		kv__scrub_log(g, &s->record, &c.record);
 		kv_scrubber_applied(s, &c, t.mono_ns);
 	}
-	kv__tally_checked(g, c.id, buf_slice(&job->out));
-	queue_check(g, &c, job);
+	tally = kv__tally_checked(g, c.id, buf_slice(&job->out));
+	queue_check(g, &tally, job);
 	g->scrub.counts = c.counts;
 	follow_dispute(g, &c.record);
 	kv__scrub_dispute(g);

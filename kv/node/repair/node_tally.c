@@ -315,7 +315,8 @@ void kv__tally_vote(struct node_group *g, uint32_t from, const struct kv_scrub_v
 		judge(g, &s);
 }
 
-void kv__tally_checked(struct node_group *g, struct kv_scrub_id id, struct slice tally)
+struct kv_scrub_vote kv__tally_checked(struct node_group *g, struct kv_scrub_id id,
+				       struct slice tally)
 {
 	struct kv_scrub_vote v = {.group = g->id, .id = id, .kind = KV_VOTE_TALLY};
 	struct group_tally *x = &g->scrub.tally;
@@ -326,6 +327,8 @@ void kv__tally_checked(struct node_group *g, struct kv_scrub_id id, struct slice
 	dec_init(&d, tally);
 	v.tally = dec_u64(&d);
 	x->era = dec_u64(&d);
+	v.records = dec_u64(&d);
+	v.trusted = dec_bool(&d);
 	if (x->recount == KV_RECOUNT_RUNS || engine_tally_refuted(engine_of(g)))
 		v.tally = 0;
 	if (x->era != before)
@@ -334,6 +337,7 @@ void kv__tally_checked(struct node_group *g, struct kv_scrub_id id, struct slice
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
 	for (uint32_t i = 0; v.tally && s.member && i < s.member_count; i++)
 		kv__scrub_send_to(g, s.members[i].node, &v);
+	return v;
 }
 
 static void ask_for_comparison(struct node_group *g, uint64_t now_ns)

@@ -36,8 +36,9 @@ struct group_tally {
 };
 
 void kv__tally_tend(struct kv_node *n); /* every KV_POLL_NS at least */
-/* The replica has applied the CHECK @id. @tally: from apply_scrub_check. */
-void kv__tally_checked(struct node_group *g, struct kv_scrub_id id, struct slice tally);
+/* The replica has applied the CHECK @id. @tally: from apply_scrub_check. Returns its vote. */
+struct kv_scrub_vote kv__tally_checked(struct node_group *g, struct kv_scrub_id id,
+				       struct slice tally);
 void kv__tally_vote(struct node_group *g, uint32_t from, const struct kv_scrub_vote *v);
 bool kv__tally_is_disputed(const struct node_group *g);
 int kv__tally_request(struct kv_node *n, bool recount, struct buf *answer); /* ERR_LEVEL */

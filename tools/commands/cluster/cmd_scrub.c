@@ -130,7 +130,7 @@ struct sums {
 	uint64_t bytes;
 	uint32_t running, never, unsettled;
 	uint32_t repaired, damaged, missed; /* copies */
-	uint32_t only_copies;		    /* of the damaged ones */
+	uint32_t only_copies, outvoted;	    /* of the damaged ones */
 };
 
 static const char *time_text(uint64_t wall_ns, char out[32])
@@ -152,6 +152,7 @@ static json_t *note_json(const struct kv_scrub_note *n, uint32_t group, bool pri
 
 	sum->missed += missed;
 	sum->damaged += kv_scrub_note_is_damage(n);
+	sum->outvoted += n->fault == KV_SCRUB_DIVERGED && !n->stopped;
 	sum->repaired += n->outcome == KV_SCRUB_REPAIRED;
 	msg_set(&line, 0, "group %u: the copy on node %u %s", group, n->node,
 		kv_scrub_fault_text(n->fault));
@@ -246,6 +247,9 @@ static void sum_up(const struct steering *s, const struct sums *sum, struct msg 
 	if (sum->only_copies)
 		msg_add(m, ". There is no other copy to repair from: check the disk, and restore the "
 			   "files that cannot be read from a backup");
+	else if (sum->outvoted)
+		msg_add(m, ". A copy that differs from the majority may be the only whole one: "
+			   "see \"Check your data\" in docs/upgrading.md before you remove it");
 	else if (sum->damaged || sum->missed)
 		msg_add(m, ". See `paxfs health`, and scrub again when all nodes are up");
 }

@@ -18,7 +18,8 @@ static struct model {
 	uint32_t mends;		   /* so many checks lead to a mend */
 	uint32_t successor;	   /* the id of the node that has replaced it; or 0 */
 	uint32_t lost;		   /* a record that its tally still has */
-	uint64_t tally;
+	uint64_t tally, records;
+	bool untrusted;
 	bool incurable;
 	uint64_t stopped_until_ns;
 	uint32_t stops;
@@ -28,7 +29,7 @@ static struct kv_scrubber *s;
 static struct paxos_status status;
 static struct kv_scrubber_facts facts;
 static struct buf stored;
-static uint32_t checks;
+static uint32_t checks, counts;
 
 static void elect(void)
 {
@@ -39,10 +40,11 @@ static void elect(void)
 
 static void setup(void)
 {
-	memset(nodes, 0, sizeof(nodes));
+	for (uint32_t id = 1; id <= GROUP_REPLICAS_MAX; id++)
+		nodes[id] = (struct model){.tally = 7, .records = RECORDS};
 	status = (struct paxos_status){.leader = 1, .member_count = 3};
 	facts = (struct kv_scrubber_facts){NS_PER_S, 1000 * WEEK_NS, &status, 0, RANGE, true};
-	checks = 0;
+	checks = counts = 0;
 	elect();
 }
 
@@ -63,6 +65,8 @@ static void vote(uint32_t id, const struct kv_scrub_command *c)
 	v.crc = m->diverged > from && m->diverged <= to ? id : 0;
 	v.crc += m->lost > from && m->lost <= to ? RECORDS : 0;
 	v.tally = m->tally;
+	v.records = m->records;
+	v.trusted = !m->untrusted;
 	v.end = (struct kv_scrub_place){to == RECORDS ? TABLE_COUNT : 0, 1, {(uint8_t)to}};
 	if (c->record.at.table > 0)
 		v = (struct kv_scrub_vote){0, c->id, KV_VOTE_DIGEST, .end.table = TABLE_COUNT};
@@ -109,6 +113,7 @@ static void tick(void)
 	if (c.stop)
 		stop(&nodes[c.stop]);
 	checks += c.limit > 0;
+	counts += c.counts;
 	for (uint32_t id = 1; c.limit && id <= status.member_count; id++)
 		vote(id, &c);
 }
@@ -198,7 +203,7 @@ static void damage_is_stopped_and_checked_again(void)
 
 static void another_tally_is_a_finding(void)
 {
-	nodes[1].tally = nodes[2].tally = 7;
+	nodes[3].tally = 0;
 	scrub();
 	CHECK_INT_EQ(s->record.note_count, 0); /* node 3 has not counted yet */
 	nodes[3].tally = 8;
@@ -209,7 +214,6 @@ static void another_tally_is_a_finding(void)
 
 static void short_replicas_outvote_nobody(void)
 {
-	nodes[1].tally = nodes[2].tally = nodes[3].tally = 7;
 	nodes[1].lost = nodes[2].lost = 100;
 	scrub();
 	CHECK_INT_EQ(s->record.note_count, 2);
@@ -220,10 +224,34 @@ static void short_replicas_outvote_nobody(void)
 static void short_replicas_outvote_nobody_while_they_recount(void)
 {
 	status.level = KV_LEVEL_5;
+	nodes[1].tally = nodes[2].tally = 0;
 	nodes[1].lost = nodes[2].lost = 100;
 	scrub();
 	CHECK_INT_EQ(nodes[3].stops, 0);
 	check_note(1, KV_SCRUB_UNREADABLE, KV_SCRUB_LEFT);
+}
+
+static void a_copy_without_a_tally_is_not_outvoted(void)
+{
+	nodes[3] = (struct model){.diverged = 100};
+	scrub();
+	CHECK_INT_EQ(nodes[3].stops, 0);
+	check_note(3, KV_SCRUB_DIVERGED, KV_SCRUB_LEFT);
+}
+
+static void a_first_count_yields_only_to_more_records(void)
+{
+	for (uint64_t records = RECORDS + 1; records >= RECORDS; records--) {
+		nodes[3] = (struct model){.tally = 8, .records = records, .untrusted = true};
+		counts = 0;
+		scrub();
+		CHECK_INT_EQ(nodes[3].stops, 0);
+		check_note(3, KV_SCRUB_DIVERGED, KV_SCRUB_LEFT);
+		CHECK_INT_EQ(counts, 1); /* not one for each range */
+	}
+	nodes[3].records = RECORDS - 1;
+	scrub();
+	CHECK_INT_EQ(nodes[3].stops, 1);
 }
 
 static void one_bad_check_stops_nobody(void)
@@ -356,6 +384,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, another_tally_is_a_finding),
 	CHECK_TEST_WITH(setup, teardown, short_replicas_outvote_nobody),
 	CHECK_TEST_WITH(setup, teardown, short_replicas_outvote_nobody_while_they_recount),
+	CHECK_TEST_WITH(setup, teardown, a_copy_without_a_tally_is_not_outvoted),
+	CHECK_TEST_WITH(setup, teardown, a_first_count_yields_only_to_more_records),
 	CHECK_TEST_WITH(setup, teardown, one_bad_check_stops_nobody),
 	CHECK_TEST_WITH(setup, teardown, nobody_stops_without_a_sound_majority),
 	CHECK_TEST_WITH(setup, teardown, known_damage_is_no_part_of_a_sound_majority),

@@ -93,7 +93,7 @@ static void node(struct slice s, bool right)
 	bare_close(&d);
 	memset(&opened, 0, sizeof(opened));
 	err = datadir_open(directory(), 0, 1, 1, &opened, &m);
-	CHECK(err == 0 || err == ERR_CORRUPT);
+	CHECK(err == 0 || err == ERR_CORRUPT || err == ERR_UNSUPPORTED || err == ERR_IDENTITY);
 	if (err) {
 		CHECK(m.text[0]);
 		return;

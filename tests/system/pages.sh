@@ -145,7 +145,7 @@ test_with_cache_fsync() { # alone it keeps its claims; beside others it releases
 	MOUNT_OPTIONS=cache=close race all 10 "$FSYNC" "$CLOSE"
 }
 test_with_upgrades() { # mappings may lag during a pause, as during an election
-	local mix
+	local mix PAGES_KILL='' # kills would take the place of the upgrades
 	for mix in same-page locked-store extend all; do PAGES_UPGRADE=1 race $mix 7 "$MNT2" "$MNT3"; done
 }
 test_fsck_is_clean() { "$PAXFS" fsck --endpoints "$(store_endpoints)"; }

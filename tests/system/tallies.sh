@@ -54,6 +54,7 @@ test_two_short_copies_do_not_outvote_the_third() {
 test_wrong_tallies_keep_no_sound_copy_in_dispute() {
 	lose short 1 2
 	soon all_serving
+	soon px groups lead 1 3 # a short leader would refuse the put
 	px put key value # two tallies now count this key twice
 	px scrub
 	for n in 1 2; do soon logs $n 'this replica is repaired'; done

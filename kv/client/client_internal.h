@@ -139,6 +139,9 @@ int kv__layout_fetch_first(struct kv_client *c, uint64_t deadline_ns, struct msg
 /* Notes the cluster number in @version. False: a rescue has given up whoever says so. */
 bool kv__layout_meet(struct kv_client *c, uint64_t version);
 
+/* Adopts the layout of the node at @address, if that is newer. Waits ATTEMPT_NS_MIN at most. */
+int kv__layout_fetch(struct kv_client *c, const char *address);
+
 /* Asks @node for its layout, or with 0 the next of all known nodes. Does not block. */
 void kv__layout_fetch_soon(struct kv_client *c, uint32_t node);
 

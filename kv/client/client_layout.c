@@ -134,6 +134,16 @@ int kv__layout_fetch_first(struct kv_client *c, uint64_t deadline_ns, struct msg
 	}
 }
 
+int kv__layout_fetch(struct kv_client *c, const char *address)
+{
+	struct kv_layout l;
+	int err = fetch_layout(c, address, UINT64_MAX, &l);
+
+	if (!err)
+		adopt_layout(c, &l);
+	return err;
+}
+
 /* ---- beside the calls ---- */
 
 static void fetch_main(void *arg)
@@ -141,15 +151,13 @@ static void fetch_main(void *arg)
 	struct kv_client *c = arg;
 	const struct kv_layout_node *n = kv_layout_node(&c->layout, c->layout_source);
 	char address[ADDRESS_SIZE_MAX];
-	struct kv_layout l;
 
 	if (n)
 		snprintf(address, sizeof(address), "%s", n->address);
 	else
 		map_address(c, address);
 	c->search_ns = env_mono_ns(c->cfg.env) + SEARCH_NS;
-	if (fetch_layout(c, address, UINT64_MAX, &l) == 0)
-		adopt_layout(c, &l);
+	(void)kv__layout_fetch(c, address);
 	c->fetching = false;
 }
 

@@ -16,6 +16,7 @@ struct disk {
 	uint64_t total;
 	struct kv_account account; /* of a released program, only `disk` and `writable` are set */
 	uint32_t places;	   /* that its node stores */
+	bool asked;
 };
 
 struct space_call {
@@ -23,12 +24,28 @@ struct space_call {
 	struct env *env;
 	struct kv_layout layout; /* a copy: the client's may change while we wait */
 	struct disk *disks;	 /* one a node */
+	uint64_t version_told;	 /* the highest of a layout that an answer has named, */
+	uint32_t teller;	 /* and the index of its node */
 };
 
-static int ask(const struct space_call *s, uint32_t i, uint8_t type, const char *word, struct buf *reply)
+static int ask(struct space_call *s, uint32_t i, uint8_t type, const char *word, struct buf *reply)
 {
-	return kv_client_admin(s->transport, s->env, s->layout.nodes[i].address, type,
-			       slice_str(word), SPACE_NS, reply);
+	struct slice body = slice_str(word);
+	struct buf raw = BUF_INIT;
+	struct kv_envelope e;
+	int err = s->transport->call(s->transport, s->layout.nodes[i].address, type, &body, 1,
+				     env_mono_ns(s->env) + SPACE_NS, &raw);
+
+	if (!err)
+		err = kv_envelope_decode(buf_slice(&raw), &e);
+	if (!err)
+		err = e.err ? e.err : buf_set(reply, e.body);
+	if (!err && e.map_version > s->version_told) {
+		s->version_told = e.map_version;
+		s->teller = i;
+	}
+	buf_release(&raw);
+	return err;
 }
 
 static bool take_account(struct slice reply, struct disk *out)
@@ -52,7 +69,9 @@ static void take_status(struct slice reply, struct disk *out)
 
 	if (kv_node_status_decode(reply, &s) != 0)
 		return;
-	*out = (struct disk){true, s.disk_total, {.disk = s.disk_id, .writable = s.disk_free}, 0};
+	*out = (struct disk){.known = true,
+			     .total = s.disk_total,
+			     .account = {.disk = s.disk_id, .writable = s.disk_free}};
 	kv_node_status_release(&s);
 }
 
@@ -60,13 +79,17 @@ static int ask_node(void *ctx, uint32_t i)
 {
 	struct space_call *s = ctx;
 	struct buf reply = BUF_INIT;
-	int err = ask(s, i, KV_REPORT, KV_REPORT_SPACE, &reply);
+	int err;
 
+	if (s->disks[i].asked)
+		return 0;
+	err = ask(s, i, KV_REPORT, KV_REPORT_SPACE, &reply);
 	if (err == ERR_UNSUPPORTED || (!err && !take_account(buf_slice(&reply), &s->disks[i]))) {
 		err = ask(s, i, KV_STATUS, KV_STATUS_SPACE, &reply);
 		if (!err)
 			take_status(buf_slice(&reply), &s->disks[i]);
 	}
+	s->disks[i].asked = true;
 	buf_release(&reply);
 	return err == ERR_INTERRUPTED ? err : 0; /* a node that is down bounds nothing */
 }
@@ -151,26 +174,61 @@ static int add_up(struct space_call *s, struct kv_space *out)
 	return 0;
 }
 
+static void release(struct space_call *s)
+{
+	mem_free(s->disks);
+	kv_layout_release(&s->layout);
+}
+
+/* Goes on with the layout @l. Asks no node twice, because a silent one costs SPACE_NS. */
+static int ask_nodes(struct space_call *s, const struct kv_layout *l)
+{
+	struct space_call next = {.transport = s->transport, .env = s->env};
+	int err = kv_layout_copy(&next.layout, l);
+
+	if (err)
+		return err;
+	next.disks = mem_must_alloc(sizeof(*next.disks) * (l->node_count + 1));
+	for (uint32_t i = 0; s->disks && i < l->node_count; i++) {
+		const struct kv_layout_node *n = kv_layout_node(&s->layout, l->nodes[i].id);
+
+		if (n && strcmp(n->address, l->nodes[i].address) == 0)
+			next.disks[i] = s->disks[n - s->layout.nodes];
+	}
+	release(s);
+	*s = next;
+	return kv_fan_out(s->layout.node_count, ask_node, s);
+}
+
 int kv_capacity_ask(struct kv_transport *t, struct env *env, const struct kv_layout *l,
 		    struct kv_space *out)
 {
 	struct space_call s = {.transport = t, .env = env};
-	int err = kv_layout_copy(&s.layout, l);
+	int err = ask_nodes(&s, l);
 
-	if (err)
-		return err;
-	s.disks = mem_must_alloc(sizeof(*s.disks) * (s.layout.node_count + 1));
-	err = kv_fan_out(s.layout.node_count, ask_node, &s);
 	if (!err)
 		err = add_up(&s, out);
-	mem_free(s.disks);
-	kv_layout_release(&s.layout);
+	release(&s);
 	return err;
 }
 
+/* An idle client has not heard of moves. If it cannot get the newer layout, its own has to do. */
 int kv_client_space(struct kv_client *c, struct kv_space *out)
 {
-	return kv_capacity_ask(c->cfg.transport, c->cfg.env, &c->layout, out);
+	struct space_call s = {.transport = c->cfg.transport, .env = c->cfg.env};
+	int err = ask_nodes(&s, &c->layout);
+
+	if (!err && s.version_told > c->layout.version) {
+		c->stats.map_refreshes++;
+		if (kv__layout_fetch(c, s.layout.nodes[s.teller].address) == ERR_INTERRUPTED)
+			err = ERR_INTERRUPTED;
+	}
+	if (!err && c->layout.version > s.layout.version)
+		err = ask_nodes(&s, &c->layout);
+	if (!err)
+		err = add_up(&s, out);
+	release(&s);
+	return err;
 }
 
 /* Leaders let writers wait while their disks free space. But a mount deletes the data of a file only

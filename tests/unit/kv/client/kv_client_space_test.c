@@ -16,6 +16,7 @@ static struct {
 	uint64_t total;
 	struct kv_account account; /* unknown: a released program, with `writable` bytes free */
 	bool is_down;
+	unsigned questions;
 } nodes[NODES + 1];
 static int (*cluster_call)(struct kv_transport *t, const char *address, uint8_t type,
 			   const struct slice *parts, unsigned n, uint64_t deadline_ns,
@@ -29,6 +30,7 @@ static int call(struct kv_transport *t, const char *address, uint8_t type, const
 
 	if (type != KV_REPORT && type != KV_STATUS)
 		return cluster_call(t, address, type, parts, n, deadline_ns, reply);
+	nodes[id].questions++;
 	if (nodes[id].is_down)
 		return ERR_UNREACHABLE;
 	if (type == KV_STATUS) {
@@ -124,7 +126,7 @@ static void released_nodes_on_one_disk_share_it(void)
 }
 
 /* Two groups with members of their own: each node stores half of the places. */
-static void spread_story(struct kcf *f)
+static void spread(struct kcf *f)
 {
 	struct kv_layout_node all[NODES];
 	uint8_t cluster[KV_CLUSTER_ID_SIZE];
@@ -138,6 +140,11 @@ static void spread_story(struct kcf *f)
 	CHECK_OK(kv_layout_make(&f->layout, cluster, all, NODES, 2, 3, NULL));
 	for (uint32_t i = 0; i < NODES; i++)
 		f->layout.groups[1 + i / 3].members[i % 3] = i + 1;
+}
+
+static void spread_story(struct kcf *f)
+{
+	spread(f);
 	kcf_client(f, false);
 	check_space(2000, 200);
 }
@@ -145,6 +152,25 @@ static void spread_story(struct kcf *f)
 static void a_node_counts_by_its_share_of_the_places(void)
 {
 	kcf_run(&k, spread_story);
+}
+
+static void moved_story(struct kcf *f)
+{
+	uint64_t version = f->layout.version;
+
+	kcf_client(f, false);
+	spread(f);
+	f->layout.version = version + 1;
+	nodes[1].is_down = true;
+	nodes[6].account.writable = 30 * MIB;
+	check_space(4000, 60);
+	for (uint32_t id = 1; id <= NODES; id++)
+		CHECK_U64_EQ(nodes[id].questions, 1);
+}
+
+static void an_idle_client_counts_by_the_newest_layout(void)
+{
+	kcf_run(&k, moved_story);
 }
 
 static uint64_t full_until_ns;
@@ -192,6 +218,7 @@ static const struct check_test tests[] = {
 	T(members_that_are_down_bound_it_only_as_a_majority),
 	T(released_nodes_on_one_disk_share_it),
 	T(a_node_counts_by_its_share_of_the_places),
+	T(an_idle_client_counts_by_the_newest_layout),
 	T(only_the_first_refused_write_waits_for_deletes),
 };
 

@@ -142,7 +142,7 @@ bool failpoint_hit(enum failpoint f)
 		for (;;)
 			pause();
 	case ACTION_STOP:
-		kill(getpid(), SIGSTOP);
+		raise(SIGSTOP); /* with kill(), this thread runs on until another takes it */
 		return false;
 	case ACTION_DELAY:
 		wait_ms(atomic_load(&delay_ms));

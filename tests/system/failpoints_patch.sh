@@ -38,6 +38,7 @@ is_patched() {
 }
 fill_at() { # fill_at FAILPOINT
 	reach "$1:stop"
+	soon grep -q '^State:.*stopped' "/proc/$(pid_of n3)/status"
 	keep_taking 3
 	node_kill 3 CONT
 }

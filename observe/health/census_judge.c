@@ -95,7 +95,7 @@ void census_tell_upgrade(const struct census *c, struct msg *m)
 	if (level < KV_LEVEL)
 		msg_add(m,
 			"%sthe upgrade is unfinished (level %u of %u): `paxfs upgrade --finish` "
-			"enables %s",
+			"enables %s; read `paxfs upgrade --help` first",
 			m->text[0] ? "; " : "", level, KV_LEVEL, census_upgrade_gain(level));
 }
 

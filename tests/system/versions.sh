@@ -615,7 +615,8 @@ test_level_4_rolls_forth_and_back() {
 	px scrub --wait
 	roll "$PAXFS" 2 3
 	exits 0 'level 4 is in force' "$LEVEL4" upgrade --finish
-	holds status '.upgrade | test("level 4 of 5.*full volumes")'
+	holds status '.upgrade | test("level 4 of 5.*full volumes.*upgrade --help")'
+	exits 0 'Check your data first' px upgrade
 	px groups add
 	exits 1 'upgrade' px scrub --recount
 	roll "$LEVEL4" 1 2 3

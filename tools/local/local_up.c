@@ -406,7 +406,8 @@ void local_tell_up(const struct local_store *s)
 	printf("  look       %s status --endpoints %s\n", command, endpoints);
 	printf("  stop       %s%s local down --data %s\n", sudo, command, data);
 	if (shape.level < KV_LEVEL)
-		printf("the upgrade is unfinished. This enables %s, for good:\n"
+		printf("the upgrade is unfinished; read `paxfs upgrade --help` first.\n"
+		       "This enables %s, for good:\n"
 		       "  %s%s upgrade --finish --endpoints %s\n",
 		       census_upgrade_gain(shape.level), sudo, command, endpoints);
 	local_hint_owner(s);

@@ -11,7 +11,13 @@ static const char help[] =
 	"usage: paxfs upgrade [--check | --finish] [--without ID]\n\n"
 	"Shows which version each node and mount runs, and what holds the next level\n"
 	"back. Restart the nodes with the new program one by one. Until --finish they may\n"
-	"go back. Only admins see the mounts.\n\n";
+	"go back. Only admins see the mounts.\n\n"
+	"Check your data BEFORE --finish. Up to 0.4.0, a damaged disk could leave copies\n"
+	"that lack records. --finish starts a scrub if copies differ, and in that scrub\n"
+	"two such copies can replace a whole one. So keep this order:\n"
+	"  1. Restart the nodes with the new program and --scrub-interval 0.\n"
+	"  2. Check each copy: see \"Check your data\" in docs/upgrading.md.\n"
+	"  3. Remove that option, and run --finish.\n\n";
 
 static bool is_passed_over(const struct kv_steer *q, uint32_t id)
 {
@@ -143,7 +149,8 @@ static int run(struct steering *s)
 		if (census_is_cut_off(c, id))
 			msg_add(&m, "; node %u runs an older paxfs: restart it with this one", id);
 	if (level < KV_LEVEL)
-		msg_add(&m, ". Level %u enables %s", KV_LEVEL, census_upgrade_gain(level));
+		msg_add(&m, ". Level %u enables %s. Check your data first: see `paxfs upgrade --help`",
+			KV_LEVEL, census_upgrade_gain(level));
 	nodes = list_nodes(c, prints);
 	rc = steering_tell(s,
 			   json_pack("{s:i, s:i, s:b, s:o, s:o?}", "level", (int)level,

@@ -97,13 +97,27 @@ third_copy_is_kept() {
 	soon px groups lead 1 3
 	[ "$(px get key)" = value ]
 }
-test_short_copies_of_the_last_release_replace_no_whole_one() {
+old_store_loses() { # old_store_loses NODE...: leaves all nodes stopped
 	clear_away
 	PAXFS=$LEVEL4 found 3 1
 	px put key value
 	soon px scrub --wait # all copies have the key
 	for n in 1 2 3; do node_kill $n TERM; done
-	for n in 1 2; do "$PROG/diverge" "$T/data/n$n" 1 old; done
+	for n in "$@"; do "$PROG/diverge" "$T/data/n$n" 1 old; done
+}
+test_an_old_leader_replaces_no_whole_copy() {
+	old_store_loses 1 2
+	for n in 1 2; do PAXFS=$LEVEL4 serve $n; done
+	serve 3
+	soon px groups lead 1 1
+	px scrub
+	soon logs 1 'node 3 differs from the majority; it stops'
+	soon px groups lead 1 3
+	[ "$(px get key)" = value ]
+	never_logs 3 'this replica is damaged'
+}
+test_short_copies_of_the_last_release_replace_no_whole_one() {
+	old_store_loses 1 2
 	for n in 1 2 3; do serve $n; done
 	soon all_serving
 	third_copy_is_kept

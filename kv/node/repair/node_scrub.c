@@ -1,5 +1,6 @@
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/engine/engine_tally.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_scrub.h"
 #include "kv/replica/scrubber.h"
@@ -319,7 +320,7 @@ static void stop_replica(struct node_group *g, const struct kv_scrub *r, const s
 	msg_set(&why, 0, "scrub: this copy %s", kv_scrub_fault_text(fault));
 	if (fault == KV_SCRUB_UNREADABLE)
 		kv_replica_damaged(g->replica, why.text, t);
-	else
+	else if (engine_has_tally(engine_of(g))) /* older leaders also stop a copy without one */
 		kv_replica_diverged(g->replica, why.text, t);
 }
 

@@ -131,4 +131,13 @@ test_short_copies_of_the_last_release_replace_no_whole_one() {
 		nothing_is_lost
 	done
 }
+test_a_kept_short_copy_is_repaired_after_its_count() {
+	old_store_loses 2
+	for n in 1 2 3; do serve $n; done
+	soon all_serving
+	exits 1 'node 2 differs from the majority: NOT repaired' px scrub --wait -t 60
+	px upgrade --finish
+	soon logs 2 'this replica is repaired'
+	nothing_is_lost
+}
 run_tests

@@ -229,22 +229,34 @@ static uint32_t count_votes(const struct group_tally *x, const struct paxos_stat
 	return count;
 }
 
-/* Only a scrub stops a replica. A second one helps if a member that missed the first now makes a
- * majority. */
+static bool absent_member_has_voted(const struct group_tally *x, const struct paxos_status *s,
+				    const struct kv_scrub *r)
+{
+	for (const struct kv_scrub_note *n = r->notes; n < r->notes + r->note_count; n++)
+		for (uint32_t i = 0; n->fault == KV_SCRUB_ABSENT && i < s->member_count; i++)
+			if (s->members[i].node == n->node && has_voted(x, s, i))
+				return true;
+	return false;
+}
+
+/* Only a scrub stops a replica. A second one helps if a majority agrees, and a member has returned
+ * or counted since the first. */
 static void scrub_for_verdict(struct node_group *g, const struct paxos_status *s)
 {
 	struct kv_scrubber *scrubber = g->scrub.scrubber;
 	struct group_tally *x = &g->scrub.tally;
-	bool decides = false;
+	uint32_t tallies = count_votes(x, s, 0);
+	bool decides = false, has_news;
 
 	if (!scrubber || !x->requested || scrubber->record.running)
 		return;
 	for (uint32_t i = 0; i < s->member_count; i++)
 		decides |= x->votes[i].digest &&
 			   2 * count_votes(x, s, x->votes[i].digest) > s->member_count;
-	if (kv_scrub_damaged(&scrubber->record) &&
-	    (!decides || scrubber->record.complete_ns == scrubber->record.ended_ns))
+	has_news = tallies > x->scrubbed_tallies || absent_member_has_voted(x, s, &scrubber->record);
+	if (kv_scrub_damaged(&scrubber->record) && !(decides && has_news))
 		return;
+	x->scrubbed_tallies = tallies;
 	log_warn("group=%u: the tallies of its copies differ; a scrub begins", g->id);
 	x->requested = false;
 	kv_scrubber_request(scrubber, scrubber->record.number + 1);

@@ -33,6 +33,7 @@ struct group_tally {
 	/* The nodes that had another tally in that era, while no majority had this one; or 0. */
 	uint32_t opponents[GROUP_REPLICAS_MAX];
 	bool requested; /* a member has asked this leader for a comparison */
+	uint32_t scrubbed_tallies; /* the votes that this node had when they last began a scrub */
 };
 
 void kv__tally_tend(struct kv_node *n); /* every KV_POLL_NS at least */

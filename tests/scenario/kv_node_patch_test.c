@@ -414,6 +414,27 @@ static void a_learner_takes_one_copy_and_then_patches(void)
 	kvf_run(&f, learner_story);
 }
 
+static void return_story(struct kvf *k)
+{
+	lead(0, 1);
+	group->membership.deleting = true; /* as if it missed the roster between the two moves */
+	move_to((struct kv_members){1, {1}});
+	AWAIT(here->roster.groups[1].members.count == 1 &&
+	      here->roster.groups[1].move == KV_MOVE_STEADY);
+	move_to((struct kv_members){3, {1, 2, 3}});
+	AWAIT(kv_roster_places(&here->roster.groups[1], 3));
+	CHECK_INT_EQ(holding(), KV_HOLDS_PART);
+	group->membership.deleting = false;
+	AWAIT(here->roster.groups[1].members.count == 3);
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+	CHECK_U64_EQ(engine.installs, 1);
+}
+
+static void a_member_that_is_added_again_takes_a_new_copy(void)
+{
+	kvf_run(&f, return_story);
+}
+
 /* ---- the source ---- */
 
 static int last_answer; /* to request() */
@@ -698,6 +719,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_patch_leaves_a_replica_damaged),
 	CHECK_TEST_WITH(setup, teardown, a_diverged_replica_takes_no_patch),
 	CHECK_TEST_WITH(setup, teardown, a_learner_takes_one_copy_and_then_patches),
+	CHECK_TEST_WITH(setup, teardown, a_member_that_is_added_again_takes_a_new_copy),
 	CHECK_TEST_WITH(setup, teardown, only_a_right_state_gives_patches),
 	CHECK_TEST_WITH(setup, teardown, a_repeated_request_joins_its_transfer),
 	CHECK_TEST_WITH(setup, teardown, no_patch_skips_a_verdict),

@@ -38,6 +38,7 @@ struct group_membership {
 	uint32_t source_turn;
 	bool has_rubbish;	 /* it has no state, but the engine may hold parts of one */
 	bool retiring, deleting; /* until it has its tombstone; while the job for that runs */
+	bool predates_move;	 /* it had this state while the roster did not tell it to learn */
 	bool no_room;
 };
 
@@ -68,6 +69,8 @@ bool kv__nudge(struct kv_node *n, const struct kv_caller *c, const struct kv_gro
 
 /* ---- node_tend.c ---- */
 void kv__tend_soon(struct kv_node *n);
+/* It was added again before it had deleted its state, which the operator may want to be rid of. */
+bool kv__returns_with_old_state(const struct node_group *g);
 
 /* ---- node_report.c ---- */
 void kv__report_measure(struct kv_node *n);

@@ -70,6 +70,8 @@ static enum kv_holding holding(const struct node_group *g)
 		return KV_HOLDS_DAMAGED;
 	if (g->membership.no_room)
 		return KV_HOLDS_NO_ROOM;
+	if (kv__returns_with_old_state(g))
+		return KV_HOLDS_PART;
 	if (g->node->groups[g->id])
 		return kv__learner_lacks_log(g) ? KV_HOLDS_PART : KV_HOLDS_STATE;
 	return g->membership.has_rubbish ? KV_HOLDS_PART : KV_HOLDS_NOTHING;

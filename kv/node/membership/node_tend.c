@@ -9,6 +9,19 @@
 
 /* ---- retiring ---- */
 
+static bool is_new_in_target(const struct node_group *g)
+{
+	const struct kv_roster_group *r = &g->node->roster.groups[g->id];
+
+	return kv_members_have(&r->target, g->node->cfg.id) &&
+	       !kv_members_have(&r->members, g->node->cfg.id);
+}
+
+bool kv__returns_with_old_state(const struct node_group *g)
+{
+	return g->membership.predates_move && is_new_in_target(g);
+}
+
 /* While an epoch settles, its members may still need the former ones. A learner with the state of an
  * older epoch starts afresh: the members that it knows may all be gone. */
 static bool is_obsolete(const struct node_group *g, const struct paxos_status *s)
@@ -19,6 +32,8 @@ static bool is_obsolete(const struct node_group *g, const struct paxos_status *s
 	if (r->move == KV_MOVE_SETTLING || s->epoch > r->epoch ||
 	    kv_members_have(&r->members, n->cfg.id))
 		return false;
+	if (kv__returns_with_old_state(g))
+		return true;
 	return !kv_members_have(&r->target, n->cfg.id) || (n->groups[g->id] && s->epoch < r->epoch);
 }
 
@@ -52,6 +67,7 @@ static void retire(struct node_group *g, const struct kv_time *t)
 		return;
 	}
 	n->groups[g->id] = NULL;
+	g->membership.predates_move = false;
 	g->membership.has_rubbish = g->membership.retiring = true;
 	kv_replica_retire(g->replica, t);
 	kv__touch(g);
@@ -99,6 +115,7 @@ static bool tend_group(struct node_group *g, const struct kv_time *t)
 	enum kv_damage damage = kv_replica_damage(g->replica, NULL);
 	struct paxos_status s;
 
+	g->membership.predates_move |= held && !is_new_in_target(g);
 	if (damage)
 		kv__repair_soon(n); /* the group may have been placed here again */
 	if ((!damage && kv_replica_refused(g->replica, NULL)) || g->membership.deleting ||

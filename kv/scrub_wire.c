@@ -67,6 +67,11 @@ bool kv_scrub_note_is_damage(const struct kv_scrub_note *n)
 	return n->fault != KV_SCRUB_ABSENT && n->outcome != KV_SCRUB_REPAIRED;
 }
 
+bool kv_scrub_note_is_kept(const struct kv_scrub_note *n)
+{
+	return n->fault == KV_SCRUB_DIVERGED && n->outcome == KV_SCRUB_LEFT;
+}
+
 uint32_t kv_scrub_damaged(const struct kv_scrub *s)
 {
 	for (uint32_t i = 0; i < s->note_count; i++)

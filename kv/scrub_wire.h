@@ -58,6 +58,7 @@ struct kv_scrub { /* zeros: there never was one. Times are of the leaders' wall 
 void kv_scrub_encode(struct buf *out, const struct kv_scrub *s);
 void kv_scrub_decode(struct dec *d, struct kv_scrub *out);
 bool kv_scrub_note_is_damage(const struct kv_scrub_note *n); /* that is not known to be repaired */
+bool kv_scrub_note_is_kept(const struct kv_scrub_note *n);   /* it is outvoted, but not replaced */
 uint32_t kv_scrub_damaged(const struct kv_scrub *s);	     /* a node with such damage; or 0 */
 const char *kv_scrub_fault_text(enum kv_scrub_fault f);	     /* goes behind "the copy " */
 

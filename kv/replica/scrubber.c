@@ -64,7 +64,7 @@ static bool has_open_notes(const struct kv_scrub *r)
 static bool has_dispute(const struct kv_scrub *r)
 {
 	for (uint32_t i = 0; i < r->note_count; i++)
-		if (r->notes[i].fault == KV_SCRUB_DISPUTED)
+		if (r->notes[i].fault == KV_SCRUB_DISPUTED || kv_scrub_note_is_kept(&r->notes[i]))
 			return true;
 	return false;
 }
@@ -145,6 +145,29 @@ static bool witnesses_agree(const struct kv_scrubber *s, const struct kv_scrub_v
 	return w->count == 0 || 2 * agreed > w->count;
 }
 
+/* Copies from before the first count may lack the same records, and still match their tallies. */
+static bool may_be_only_whole_copy(const struct kv_scrubber *s, const struct kv_scrub_vote *v,
+				   const struct tally *t)
+{
+	if (!v->tally)
+		return true;
+	for (const struct kv_scrubber_voter *o = s->voters; o < s->voters + s->voter_count; o++)
+		if (o->vote.tally && agree(&o->vote, t->best) &&
+		    (o->vote.tally == v->tally || o->vote.records > v->records))
+			return false;
+	return !v->trusted;
+}
+
+/* Against copies that are kept anyway, a majority needs no witnesses. */
+static bool would_replace(const struct kv_scrubber *s, const struct tally *t)
+{
+	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++)
+		if (v->vote.kind == KV_VOTE_DIGEST && !agree(&v->vote, t->best) &&
+		    !may_be_only_whole_copy(s, &v->vote, t))
+			return true;
+	return false;
+}
+
 static struct tally count(struct kv_scrubber *s)
 {
 	const struct kv_scrubber_voter *end = s->voters + s->voter_count;
@@ -165,7 +188,7 @@ static struct tally count(struct kv_scrubber *s)
 			t.sound = sound;
 		}
 	}
-	if (t.best && t.agreed < t.digests && !witnesses_agree(s, t.best))
+	if (t.best && would_replace(s, &t) && !witnesses_agree(s, t.best))
 		t.majority = s->voter_count + 1;
 	return t;
 }
@@ -180,19 +203,6 @@ static enum kv_scrub_fault fault_of(const struct kv_scrubber_voter *v, const str
 	if (t->agreed < t->majority)
 		return KV_SCRUB_DISPUTED;
 	return agree(&v->vote, t->best) ? KV_SCRUB_ABSENT : KV_SCRUB_DIVERGED;
-}
-
-/* Copies from before the first count may lack the same records, and still match their tallies. */
-static bool may_be_only_whole_copy(const struct kv_scrubber *s, const struct kv_scrub_vote *v,
-				   const struct tally *t)
-{
-	if (!v->tally)
-		return true;
-	for (const struct kv_scrubber_voter *o = s->voters; o < s->voters + s->voter_count; o++)
-		if (o->vote.tally && agree(&o->vote, t->best) &&
-		    (o->vote.tally == v->tally || o->vote.records > v->records))
-			return false;
-	return !v->trusted;
 }
 
 static bool may_stop(struct kv_scrubber *s, const struct kv_scrubber_voter *v, const struct tally *t)
@@ -316,11 +326,19 @@ static bool needs_count(struct kv_scrubber *s, const struct tally *t, uint32_t l
 	return s->next.counts;
 }
 
+/* Its tally makes it differ in every range, and a second check would change nothing. */
+static bool stays_kept(struct kv_scrubber *s, const struct kv_scrubber_voter *v, const struct tally *t)
+{
+	const struct kv_scrub_note *n = note_of(&s->record, v->node);
+
+	return n && kv_scrub_note_is_kept(n) && n->fault == fault_of(v, t) && !may_stop(s, v, t);
+}
+
 /* True: it has a finding that the check before did not have. */
-static bool needs_second_check(const struct kv_scrubber *s, const struct tally *t)
+static bool needs_second_check(struct kv_scrubber *s, const struct tally *t)
 {
 	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++)
-		if (fault_of(v, t) != KV_SCRUB_ABSENT && !v->accused)
+		if (fault_of(v, t) != KV_SCRUB_ABSENT && !v->accused && !stays_kept(s, v, t))
 			return true;
 	return false;
 }

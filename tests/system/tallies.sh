@@ -131,6 +131,23 @@ test_short_copies_of_the_last_release_replace_no_whole_one() {
 		nothing_is_lost
 	done
 }
+test_a_kept_copy_moves_only_when_its_node_is_given_up() {
+	old_store_loses 1 2
+	for n in 1 2 3; do serve $n; done
+	soon all_serving
+	px balance --off
+	third_copy_is_kept
+	soon px groups lead 1 1
+	join 4
+	node_kill 3
+	exits 1 'node 3' px scrub --wait -t 60
+	px groups members 1 1,2,4 &
+	soon logs 1 'node 3 may be the only whole one, and does not move'
+	never_logs 4 installed
+	px nodes replace 3
+	wait $!
+	soon holds groups '.groups[1].members == [1, 2, 4]'
+}
 test_a_kept_short_copy_is_repaired_after_its_count() {
 	old_store_loses 2
 	for n in 1 2 3; do serve $n; done

@@ -1,4 +1,5 @@
 #include "base/err.h"
+#include "base/logger.h"
 #include "base/mem.h"
 #include "kv/engine/engine_tally.h"
 #include "kv/node/node_internal.h"
@@ -325,8 +326,25 @@ static void stop_replica(struct node_group *g, const struct kv_scrub *r, const s
 }
 
 /* A new scrub begins without notes, so only a complete one ends a dispute. */
+static bool is_complete(const struct kv_scrub *r)
+{
+	return !r->running && r->complete_ns == r->ended_ns;
+}
+
+static void follow_kept_copies(struct node_group *g, const struct kv_scrub *r)
+{
+	uint32_t count = 0;
+
+	for (const struct kv_scrub_note *note = r->notes; note < r->notes + r->note_count; note++)
+		if (kv_scrub_note_is_kept(note))
+			g->scrub.kept[count++] = note->node;
+	if (count > 0 || is_complete(r))
+		g->scrub.kept_count = count;
+}
+
 static void follow_dispute(struct node_group *g, const struct kv_scrub *r)
 {
+	follow_kept_copies(g, r);
 	for (const struct kv_scrub_note *note = r->notes; note < r->notes + r->note_count; note++) {
 		if (note->node != g->node->cfg.id)
 			continue;
@@ -334,12 +352,33 @@ static void follow_dispute(struct node_group *g, const struct kv_scrub *r)
 				 (g->scrub.noted || note->fault >= KV_SCRUB_DIVERGED);
 		return;
 	}
-	g->scrub.noted &= r->running || r->complete_ns != r->ended_ns;
+	g->scrub.noted &= !is_complete(r);
 }
 
 void kv__scrub_dispute(struct node_group *g)
 {
 	g->scrub.disputed = g->scrub.noted || kv__tally_is_disputed(g);
+}
+
+bool kv__move_drops_kept_copy(struct node_group *g)
+{
+	static struct logger_limit limit;
+	const struct kv_roster_group *listed = &g->node->roster.groups[g->id];
+
+	for (uint32_t i = 0; listed->move == KV_MOVE_COPYING && i < g->scrub.kept_count; i++) {
+		uint32_t id = g->scrub.kept[i];
+		const struct kv_roster_node *n = kv_roster_node(&g->node->roster, id);
+
+		if (!n || n->state > KV_NODE_DRAINING || !kv_members_have(&listed->members, id) ||
+		    kv_members_have(&listed->target, id))
+			continue;
+		logger_write_limited(&limit, 1, LOG_WARN_,
+				     "group=%u: the copy on node %u may be the only whole one, and does "
+				     "not move: run `paxfs scrub --wait`",
+				     g->id, id);
+		return true;
+	}
+	return false;
 }
 
 void kv__scrub_load(struct node_group *g)
@@ -385,10 +424,12 @@ void kv__scrub_job_done(struct node_group *g, struct kv_job *job)
 	}
 	if (job->err || g->node->closed)
 		return;
-	if (job->kind == KV_JOB_LEADING && job->flag)
+	if (job->kind == KV_JOB_LEADING && job->flag) {
 		g->scrub.scrubber = kv_scrubber_new(buf_slice(&job->scrub), env_mono_ns(g->node->env));
-	else if (job->scrub.len)
+		follow_kept_copies(g, &g->scrub.scrubber->record); /* a transfer skips CHECKs */
+	} else if (job->scrub.len) {
 		take_command(g, job);
+	}
 }
 
 /* ---- KV_SCRUB ---- */

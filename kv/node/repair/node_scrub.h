@@ -7,12 +7,11 @@
 #include "base/list.h"
 #include "base/slice.h"
 #include "kv/node/repair/node_tally.h"
+#include "kv/scrub_wire.h"
 
 struct kv_caller;
 struct kv_job;
 struct kv_node;
-struct kv_scrub;
-struct kv_scrub_vote;
 struct metrics;
 struct node_group;
 
@@ -34,6 +33,7 @@ struct group_scrub {
 	bool disputed; /* its state differs from another, and may be wrong: no member copies it */
 	uint64_t replayed; /* verdicts up to this slot are about an engine that is gone */
 	bool noted;	   /* the scrub's record says that it is disputed */
+	uint32_t kept[KV_SCRUB_NOTES_MAX], kept_count; /* nodes whose copies differ, and may be right */
 	struct group_tally tally;
 	bool counts; /* the last CHECK did */
 };
@@ -42,6 +42,7 @@ void kv__scrub_load(struct node_group *g); /* before its first job */
 void kv__scrub_tend(struct kv_node *n); /* every KV_POLL_NS */
 void kv__scrub_soon(struct kv_node *n);
 void kv__scrub_dispute(struct node_group *g); /* sets `disputed` anew */
+bool kv__move_drops_kept_copy(struct node_group *g); /* unless its node is given up; logs it */
 void kv__scrub_send_to(struct node_group *g, uint32_t to, const struct kv_scrub_vote *v);
 void kv__scrub_job_done(struct node_group *g, struct kv_job *job); /* may take its check */
 void kv__scrub_send(struct node_group *g, const struct kv_scrub_vote *v); /* to its leader */

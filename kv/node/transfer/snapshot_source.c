@@ -197,7 +197,7 @@ static int check_learner(struct node_group *g, uint32_t peer)
 		return ERR_NOT_LEADER;
 	if (s.epoch < listed->epoch || engine_applied(kv_apply_engine(g->apply)) < s.epoch_slot)
 		return ERR_BUSY; /* a state of an earlier epoch is of no use to it */
-	return 0;
+	return kv__move_drops_kept_copy(g) ? ERR_BUSY : 0;
 }
 
 /* Members get a state one at a time, so that the group has its second sound replica soon. */

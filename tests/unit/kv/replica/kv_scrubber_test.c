@@ -243,15 +243,30 @@ static void a_first_count_yields_only_to_more_records(void)
 {
 	for (uint64_t records = RECORDS + 1; records >= RECORDS; records--) {
 		nodes[3] = (struct model){.tally = 8, .records = records, .untrusted = true};
-		counts = 0;
+		checks = counts = 0;
 		scrub();
 		CHECK_INT_EQ(nodes[3].stops, 0);
 		check_note(3, KV_SCRUB_DIVERGED, KV_SCRUB_LEFT);
 		CHECK_INT_EQ(counts, 1); /* not one for each range */
+		CHECK_INT_EQ(checks, 1 + (RECORDS + RANGE - 1) / RANGE);
 	}
 	nodes[3].records = RECORDS - 1;
 	scrub();
 	CHECK_INT_EQ(nodes[3].stops, 1);
+}
+
+static void a_kept_copy_and_its_clone_outvote_nobody(void)
+{
+	status.level = KV_LEVEL_5;
+	nodes[3] = (struct model){.tally = 8, .records = RECORDS, .untrusted = true};
+	scrub();
+	nodes[1].successor = 4; /* with a copy from node 2 */
+	scrub();
+	CHECK_INT_EQ(s->record.note_count, 1);
+	nodes[1] = nodes[3];
+	nodes[1].successor = 5;
+	scrub();
+	check_note(2, KV_SCRUB_DISPUTED, KV_SCRUB_LEFT);
 }
 
 static void one_bad_check_stops_nobody(void)
@@ -386,6 +401,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, short_replicas_outvote_nobody_while_they_recount),
 	CHECK_TEST_WITH(setup, teardown, a_copy_without_a_tally_is_not_outvoted),
 	CHECK_TEST_WITH(setup, teardown, a_first_count_yields_only_to_more_records),
+	CHECK_TEST_WITH(setup, teardown, a_kept_copy_and_its_clone_outvote_nobody),
 	CHECK_TEST_WITH(setup, teardown, one_bad_check_stops_nobody),
 	CHECK_TEST_WITH(setup, teardown, nobody_stops_without_a_sound_majority),
 	CHECK_TEST_WITH(setup, teardown, known_damage_is_no_part_of_a_sound_majority),

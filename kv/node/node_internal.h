@@ -69,6 +69,7 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 	struct kv_apply_stats stats; /* of the last STATS job */
 	struct group_counts counts;
 	uint64_t estimated_ns, estimated_log_bytes;
+	bool has_estimate; /* until then, its size counts as 0 */
 	struct group_load load;
 	uint64_t installed;		   /* see kv__installed_write */
 	uint64_t retain_bytes, move_bytes; /* of the log: in all, and for its learners */

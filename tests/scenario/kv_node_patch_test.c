@@ -155,7 +155,7 @@ static void create(struct kvf *k)
 	AWAIT(engine_tally_state(kv_apply_engine(group->apply)) == TALLY_TRUSTED);
 	put(0, STORED);
 	CHECK_TRUE(kvf_wait_equal(k, 1));
-	AWAIT(!group->transfer.fetch);
+	AWAIT(!group->transfer.fetch && group->has_estimate);
 	flush(3);
 }
 
@@ -566,6 +566,23 @@ static void only_a_sound_source_offers_a_whole_copy(void)
 	CHECK_ERR(last_answer, ERR_AMNESIA);
 }
 
+static void ask_before_the_estimate(struct kvf *k)
+{
+	(void)k;
+	group->has_estimate = false; /* as after a start */
+	group->stats = (struct kv_apply_stats){0};
+	request(0, 0);
+	CHECK_TRUE(TAILQ_EMPTY(&here->transfer.sources));
+	CHECK_INT_EQ(last_answer, ERR_BUSY);
+	AWAIT(ask(0, 0) != NULL);
+	CHECK_TRUE(kv__group_bytes(group) > 0);
+}
+
+static void a_source_knows_the_size_that_it_offers(void)
+{
+	kvf_run(&f, ask_before_the_estimate);
+}
+
 /* As if the writers had logged @bytes during the transfer, and the receiver had just asked. */
 static bool slows_after(struct snapshot_source *s, uint64_t bytes)
 {
@@ -724,6 +741,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_repeated_request_joins_its_transfer),
 	CHECK_TEST_WITH(setup, teardown, no_patch_skips_a_verdict),
 	CHECK_TEST_WITH(setup, teardown, only_a_sound_source_offers_a_whole_copy),
+	CHECK_TEST_WITH(setup, teardown, a_source_knows_the_size_that_it_offers),
 	CHECK_TEST_WITH(setup, teardown, writers_wait_only_if_patches_would_not_end),
 	CHECK_TEST_WITH(setup, teardown, a_transfer_keeps_the_log_behind_it),
 	CHECK_TEST_WITH(setup, teardown, a_lagging_member_gets_the_log_of_idle_groups),

@@ -544,9 +544,18 @@ static bool new_transfer_outlasts(struct kvf *k, uint64_t idle_ns)
 	return !has_no_source(k, NULL);
 }
 
+static bool has_estimate(struct kvf *k, void *ctx)
+{
+	(void)k;
+	(void)ctx;
+	return here->groups[1]->has_estimate;
+}
+
 static void abandoned_story(struct kvf *k)
 {
 	idle_story(k);
+	kv__estimate_size(here->groups[1]);
+	CHECK_TRUE(kvf_wait(k, has_estimate, NULL));
 	(void)account_with(GIB);
 	CHECK_TRUE(new_transfer_outlasts(k, KV_SNAPSHOT_ALONE_NS));
 	disk_garbage = GIB;

@@ -12,6 +12,7 @@ static void keep_stats(struct kv_job *job)
 {
 	struct node_group *g = kv_replica_user(job->owner);
 
+	g->has_estimate = true;
 	if (!job->err)
 		g->stats = job->stats;
 }

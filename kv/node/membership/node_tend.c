@@ -52,6 +52,7 @@ static void retired(struct kv_job *job)
 	log_info("group=%u: its replica on this node is deleted", g->id);
 	g->membership.has_rubbish = g->membership.retiring = false;
 	g->stats = (struct kv_apply_stats){0};
+	g->has_estimate = false;
 	if (kv_replica_damage(g->replica, NULL) && kv_replica_damage(g->replica, NULL) != KV_LOST)
 		kv_replica_cleared(g->replica, &t);
 	kv_replica_durable(g->replica, job->applied, &t);

@@ -264,6 +264,10 @@ static int open_source(struct kv_node *n, const struct kv_snapshot_request *q, u
 		return (*out)->busy ? ERR_BUSY : 0;
 	if (!make_room(n, g, peer))
 		return ERR_BUSY;
+	if (!q->patch.least)
+		kv__estimate_size(g);
+	if (!q->patch.least && !g->has_estimate)
+		return ERR_BUSY; /* a full receiver would spend its reserve on a group of 0 bytes */
 	s = mem_must_alloc(sizeof(*s));
 	s->group = g;
 	s->peer = peer;
@@ -273,8 +277,6 @@ static int open_source(struct kv_node *n, const struct kv_snapshot_request *q, u
 	s->transfer = ++n->transfer.last_id;
 	TAILQ_INSERT_TAIL(&n->transfer.sources, s, link);
 	n->transfer.source_count++;
-	if (!q->patch.least)
-		kv__estimate_size(g);
 	s->log_bytes = status.log_bytes;
 	log_info("group=%u: node %u fetches a %s", g->id, peer, transfer_name(&q->patch));
 	*out = s;

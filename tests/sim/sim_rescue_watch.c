@@ -100,6 +100,13 @@ void sim_rescue_on_entry(const struct tsm *t)
 			sim_violation("group %u: a transaction in doubt is not listed", t->cfg.group);
 }
 
+/* A replica that has lost its state goes on voting in the epoch of its promise. */
+static bool is_lost_in_old_epoch(const struct sim_node *n, const struct paxos *p)
+{
+	return p->cfg.epoch < KV_RESCUE_EPOCH_LEAP && n->kv &&
+	       kv_replica_damage(n->kv->list[p->cfg.group]->replica, NULL) == KV_LOST;
+}
+
 static void check_conduct(const struct paxos *p, const struct paxos_update *up)
 {
 	const struct sim_node *n = sim_self()->user;
@@ -112,7 +119,7 @@ static void check_conduct(const struct paxos *p, const struct paxos_update *up)
 	    KV_CLUSTER_NUMBER(kv_roster_version_of(sim_disk_small(d, "roster"))) == 0)
 		sim_violation("group %u: a new epoch runs without its roster on disk", p->cfg.group);
 	if (up->persist_count && p->cfg.epoch_slot < p->log_start &&
-	    sim_disk_engine_slot(d, p->cfg.group) < p->cfg.epoch_slot)
+	    sim_disk_engine_slot(d, p->cfg.group) < p->cfg.epoch_slot && !is_lost_in_old_epoch(n, p))
 		sim_violation("group %u: the log has an epoch whose state is not on disk", p->cfg.group);
 }
 

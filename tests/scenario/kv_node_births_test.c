@@ -202,7 +202,8 @@ static bool is_closed(struct kvf *k, void *id)
 	return close_in_meta(*(uint64_t *)id) == 0;
 }
 
-static void close_story(struct kvf *k)
+/* A comparison of tallies takes a slot, too, so one try may fail. */
+static bool closes_in_meta_alone(struct kvf *k, void *ctx)
 {
 	struct kv_client_config cfg = {.endpoints = k->nodes[1].address,
 				       .transport = k->transport,
@@ -210,21 +211,31 @@ static void close_story(struct kvf *k)
 				       .fibers = loop_fibers(k->loop),
 				       .timeout_ns = KVF_DEADLINE_NS,
 				       .session = true};
-	uint64_t other = 1000, commit;
+	uint64_t commit = commit_of(2);
 	struct kv_client *c = NULL;
+	bool alone;
+
+	(void)ctx;
+	CHECK_OK(kv_client_open(&cfg, &c, NULL));
+	CHECK_OK(close_in_meta(kv_client_id(c)));
+	alone = commit > 0 && commit_of(2) == commit;
+	kv_client_close(c);
+	return alone;
+}
+
+static void close_story(struct kvf *k)
+{
+	uint64_t other = 1000, commit;
 
 	k->stays_open = true;
 	begin();
 	CHECK_OK(add_up_to(2));
 	join(2);
 	await_state(1, 2);
+	CHECK_TRUE(kvf_wait(k, closes_in_meta_alone, NULL));
 	commit = commit_of(2);
-	CHECK_OK(kv_client_open(&cfg, &c, NULL));
-	CHECK_OK(close_in_meta(kv_client_id(c)));
-	CHECK_INT_EQ(commit_of(2), commit);
 	CHECK_TRUE(kvf_wait(k, is_closed, &other));
 	CHECK_TRUE(commit_of(2) > commit);
-	kv_client_close(c);
 
 	place(2, (struct kv_members){1, {2}});
 	await_nothing(1, 2);

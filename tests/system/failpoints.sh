@@ -170,8 +170,10 @@ restart_others() {
 boots() { # boots NODE POINT SECONDS_DOWN: the node starts with the point armed; sets `pid`
 	kill_node "$1"
 	pass_seconds "$3"
+	rm -f "$PAXFS_FAILPOINT_DIR"/*.fired
 	PAXFS_FAILPOINT=$2 timeout 3 "$PAXFS" local up --data "$T/data" >/dev/null 2>&1 || true
-	pid=$(node_pid "$1")
+	# `up` removes the pid file of a node that dies during its start.
+	pid=$(node_pid "$1" 2>/dev/null) || pid=$(basename "$PAXFS_FAILPOINT_DIR"/*.fired .fired)
 }
 # It depends on who is elected: the node that starts, and lacks what was chosen, or the other one.
 boots_until_hit() { # boots_until_hit NODE POINT: sets `pid`

@@ -20,6 +20,7 @@
 static struct kvf f;
 static struct kv_node *here;
 static struct node_group *group; /* number 1, of that node */
+static uint64_t stopped_at;	 /* its slot */
 
 static struct {
 	_Atomic bool install_waits, move_waits, moves_too_much;
@@ -182,16 +183,35 @@ static void teardown(void)
 	kvf_close(&f);
 }
 
+static bool has_cut_missed_entries(uint32_t id)
+{
+	struct kv_node_status s;
+	bool cut;
+
+	flush(id);
+	if (kvf_status(&f, id, &s) != 0)
+		return false;
+	cut = kvf_group(&s, 1)->log_start > stopped_at + 1;
+	kv_node_status_release(&s);
+	return cut;
+}
+
+static void cut_logs(struct kvf *k)
+{
+	(void)k;
+	AWAIT(has_cut_missed_entries(1) && has_cut_missed_entries(2));
+}
+
 static void write_and_cut(struct kvf *k)
 {
 	put(STORED - MISSED / 2, MISSED);
 	CHECK_TRUE(kvf_wait_equal(k, 1));
-	flush(1);
-	flush(2);
+	cut_logs(k);
 }
 
 static void fall_behind(void)
 {
+	stopped_at = applied();
 	stop_here();
 	kvf_run(&f, write_and_cut);
 }
@@ -236,6 +256,7 @@ static void a_follower_gives_what_the_leader_forgot(void)
 	fall_behind();
 	kvf_kill(&f, 1);
 	CHECK_OK(kvf_start(&f, 1));
+	kvf_run(&f, cut_logs);
 	start_here();
 	kvf_run(&f, connect_here);
 	check_catch_up(1, 0);
@@ -247,6 +268,7 @@ static void without_a_list_the_copy_is_whole(void)
 	kvf_kill_all(&f);
 	CHECK_OK(kvf_start(&f, 1));
 	CHECK_OK(kvf_start(&f, 2));
+	kvf_run(&f, cut_logs); /* a kill may undo the last cut */
 	start_here();
 	check_catch_up(0, 1);
 }

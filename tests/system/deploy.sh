@@ -312,7 +312,7 @@ test_automount() {
 	(
 		echo $BASHPID >"$CGROUP/uml/cgroup.procs"
 		TMPDIR=/dev/shm exec unshare --net timeout 180 taskset -c "$(ps -o psr= $$ | xargs)" setsid -w \
-			"$ROOT/uml/usr/bin/linux.uml" mem=1500M rw quiet \
+			env LD_PRELOAD="$PROG/xstate.so" "$ROOT/uml/usr/bin/linux.uml" mem=1500M rw quiet \
 			root=/dev/root rootfstype=hostfs rootflags="$fs" uml_dir="$T/uml" con=null con0=null,fd:1 \
 			init=/init
 	) </dev/null >"$T/data/uml.log" 2>&1 3>&- || true

@@ -1,5 +1,5 @@
 # A library to be preloaded is built as one; no sanitizer in it, for it must come before theirs.
-PRELOADED := $(patsubst %,$(BUILD)/tests/system/programs/%.so,faultio latejobs wallclock)
+PRELOADED := $(patsubst %,$(BUILD)/tests/system/programs/%.so,faultio latejobs wallclock xstate)
 $(PRELOADED): $(BUILD)/%.so: %.c
 	@mkdir -p $(@D)
 	@echo "  LINK  $@"

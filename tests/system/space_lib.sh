@@ -49,9 +49,9 @@ all_alive() {
 	local i
 	for i in $(seq "$NODES"); do node_alive "$i" || die "node $i has ended"; done
 }
-lead_all() { # lead_all NODE
+lead_all() { # lead_all NODE: after its restart, the controller may not have heard from it yet
 	local group
-	for group in $(px groups -o json | jq '.groups[].group'); do px groups lead "$group" "$1"; done
+	for group in $(px groups -o json | jq '.groups[].group'); do soon px groups lead "$group" "$1"; done
 }
 leads_nothing() { holds groups "all(.groups[]; .leader > 0 and .leader != $1)"; }
 counts_as_down() { holds health "any(.findings[]; .node == $1 and (.text | test(\"counts as down\")))"; }

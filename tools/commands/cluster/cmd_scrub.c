@@ -86,10 +86,20 @@ static void ask(struct steering *s)
 	mem_free(addresses);
 }
 
+/* A scrub begins without the notes of the one before, whose damage it has yet to find again. */
+static bool hides_damage(const struct kv_scrub *r)
+{
+	for (uint32_t i = 0; i < r->note_count; i++)
+		if (r->notes[i].node == r->suspect)
+			return false;
+	return r->suspect != 0;
+}
+
 static bool is_settled(const struct steering *s, const struct scrubbed *g)
 {
 	return g->known && g->record.number >= g->number &&
-	       !(s->waits && g->record.number == g->number && g->record.running);
+	       !(s->waits && g->record.running &&
+		 (g->record.number == g->number || hides_damage(&g->record)));
 }
 
 static void tell_repairs(const struct kv_scrub *r, uint32_t group, struct msg *text)

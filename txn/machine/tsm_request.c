@@ -136,6 +136,8 @@ void txn__single_waits(struct tsm *t, struct slice command)
 		txn__requeue(t, tx);
 	if (!t->err)
 		tx->writes = t->part.mut_count > 0;
+	else if (!tx->waiting)
+		txn__tx_free(t, tx); /* without a client, no table has it */
 }
 
 static void single_begin(struct tsm *t, struct slice bytes, const struct command *c)

@@ -91,6 +91,16 @@ uint32_t kv__snap_culprit(const struct snap_survey *s)
 	return 0;
 }
 
+int kv__snap_check_births(const struct snap_survey *s, uint64_t deadline_ns)
+{
+	uint64_t backoff = BACKOFF_NS_MIN, version = s->c->version_told;
+	int err = 0;
+
+	while (!err && s->c->layout.version < version)
+		err = kv__map_was_stale(s->c, s->c->layout.version, &backoff, deadline_ns);
+	return err || s->c->layout.group_count == s->count + 1 ? err : ERR_ABORTED;
+}
+
 /* ---- the cut ---- */
 
 struct cut {
@@ -170,18 +180,6 @@ static int await_claims(struct cut *k, int err)
 	return err;
 }
 
-/* A group that was born during the cut lacks the pin, and may have got a shard. One that is born later
- * adopts it. Meta's last answer has told the version of the layout. */
-static int check_births(const struct snap_survey *s, uint64_t deadline_ns)
-{
-	uint64_t backoff = BACKOFF_NS_MIN, version = s->c->version_told;
-	int err = 0;
-
-	while (!err && s->c->layout.version < version)
-		err = kv__map_was_stale(s->c, s->c->layout.version, &backoff, deadline_ns);
-	return err || s->c->layout.group_count == s->count + 1 ? err : ERR_ABORTED;
-}
-
 int kv__snap_cut(struct snap_survey *s, uint64_t id, uint64_t hold_ms, uint64_t *time_ns)
 {
 	struct cut k = {.s = s, .command.id = id};
@@ -205,5 +203,7 @@ int kv__snap_cut(struct snap_survey *s, uint64_t id, uint64_t hold_ms, uint64_t 
 	ended = kv__pin_call(s->c, TSM_LARGE_GROUP, k.command, k.deadline_ns, NULL);
 	if (err || ended)
 		return err ? await_claims(&k, err) : ended;
-	return check_births(s, k.deadline_ns);
+	/* A group that was born during the cut lacks the pin, and may have got a shard. One that is born
+	 * later adopts it. */
+	return kv__snap_check_births(s, k.deadline_ns);
 }

@@ -67,6 +67,8 @@ struct snap_survey { /* of all groups but meta */
 int kv__snap_survey(struct kv_client *c, struct snap_survey *s);
 void kv__snap_survey_release(struct snap_survey *s);
 uint32_t kv__snap_culprit(const struct snap_survey *s); /* the first group with an error */
+/* ERR_ABORTED: the survey lacks a group of the newest layout that an answer has named. */
+int kv__snap_check_births(const struct snap_survey *s, uint64_t deadline_ns);
 /* *stamp: of the reply; may be NULL. */
 int kv__pin_call(struct kv_client *c, uint32_t group, struct tsm_pin_command command,
 		 uint64_t deadline_ns, uint64_t *stamp);

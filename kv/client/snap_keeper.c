@@ -118,7 +118,10 @@ static void collect_garbage(struct round *r)
 	for (;;) {
 		(void)kv__snap_survey(r->c, &r->survey);
 		r->survey_err = kv_fan_out(r->survey.count, drop_garbage, r);
-		if (r->survey_err || !may_be_adopted(r))
+		if (r->survey_err)
+			return;
+		r->survey_err = kv__snap_check_births(&r->survey, now_ns(r) + SNAP_CALL_NS);
+		if (r->survey_err ? r->survey_err != ERR_ABORTED : !may_be_adopted(r))
 			return;
 		kv__snap_survey_release(&r->survey);
 	}

@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "base/intent.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/client/client_cut.h"
 #include "kv/client/client_internal.h"
 #include "txn/machine/tsm.h"
@@ -9,6 +10,7 @@
 #define BEAT_NS		(TSM_SILENCE_NS / 5)
 #define GROUPS_AT_ONCE	32u
 #define CHECK_WAIT_NS	(2 * NS_PER_S) /* of one read; then its key's holder may be waiting for us */
+#define YIELD_NS_MAX	(16 * CHECK_WAIT_NS)
 
 struct commit { /* one attempt */
 	struct kv_client *c;
@@ -27,6 +29,7 @@ struct commit { /* one attempt */
 	uint64_t beat_ns; /* when the next one is due */
 	uint64_t check_ns; /* when the check's present read began; 0: there is none */
 	uint32_t checked, checked_then; /* conditions: now, and at check_ns */
+	bool check_stuck;
 };
 
 static void progress(struct commit *k, uint32_t steps)
@@ -189,7 +192,8 @@ static bool is_check_stuck(struct commit *k, uint64_t now_ns)
 		k->checked_then = k->checked;
 		k->check_ns = now_ns;
 	}
-	return k->check_ns && now_ns >= k->check_ns + CHECK_WAIT_NS;
+	k->check_stuck = k->check_ns && now_ns >= k->check_ns + CHECK_WAIT_NS;
+	return k->check_stuck;
 }
 
 /* In the caller's fiber, while the lanes work. */
@@ -352,7 +356,7 @@ static int run(struct commit *k)
 }
 
 static int attempt(struct kv_client *c, const struct txn_large *l, struct tsm_large id,
-		   struct txn_result *r)
+		   struct txn_result *r, bool *check_stuck)
 {
 	struct commit *k = mem_try_alloc(sizeof(*k));
 	int err;
@@ -370,27 +374,40 @@ static int attempt(struct kv_client *c, const struct txn_large *l, struct tsm_la
 			k->groups[k->group_count++] = group;
 	if (!err)
 		err = run(k);
+	*check_stuck = k->check_stuck;
 	kv__cut_release(&k->cut);
 	mem_free(k);
 	return err;
+}
+
+/* The commit that blocked the check may have a check of its own, which the next attempt would block. */
+static int yield_to_others(struct kv_client *c, uint64_t *yield_ns, uint64_t deadline_ns)
+{
+	uint64_t pause_ns = *yield_ns;
+
+	*yield_ns = u64_min(2 * pause_ns, YIELD_NS_MAX);
+	return kv__pause(c, &pause_ns, deadline_ns);
 }
 
 /* With half its age it is older than any request. Those lose less in a deadlock. */
 static int commit_in_pieces(struct kv_client *c, const struct txn_large *l, struct txn_result *r)
 {
 	struct tsm_large id = {.age = env_wall_ns(c->cfg.env) / 2};
-	uint64_t backoff = BACKOFF_NS_MIN, deadline = 0;
+	uint64_t backoff = BACKOFF_NS_MIN, yield_ns = CHECK_WAIT_NS, deadline = 0;
 	int err = kv__session_for_call(c, kv__deadline(c));
 
 	id.client = c->id;
 	while (!err) {
 		uint64_t version = c->layout.version;
+		bool check_stuck = false;
 
 		txn_result_release(r);
-		err = attempt(c, l, id, r);
+		err = attempt(c, l, id, r, &check_stuck);
 		deadline = deadline && err != ERR_WOULD_BLOCK ? deadline : kv__deadline(c);
 		if (err == ERR_WRONG_SHARD)
 			err = kv__map_was_stale(c, version, &backoff, deadline);
+		else if (err == ERR_DEADLOCK && check_stuck)
+			err = yield_to_others(c, &yield_ns, deadline);
 		else if (kv__worth_another_try(err) || err == ERR_WOULD_BLOCK)
 			err = kv__pause(c, &backoff, deadline);
 		else

@@ -338,11 +338,14 @@ static int enter(struct kv_node *n, const struct kv_papers *papers, struct msg *
 static char *endpoints_of(const struct kv_node *n)
 {
 	const struct kv_layout *l = &n->layout;
+	uint64_t other;
 
 	if (!n->has_layout)
 		return mem_must_strdup(n->cfg.join);
-	return mem_must_printf("%s,%s,%s", n->address,
-			       l->nodes[env_random(n->env) % l->node_count].address,
+	other = env_random(n->env) % l->node_count;
+	if (l->nodes[other].id == n->cfg.id)
+		other = (other + 1) % l->node_count;
+	return mem_must_printf("%s,%s,%s", n->address, l->nodes[other].address,
 			       n->cfg.join ? n->cfg.join : "");
 }
 

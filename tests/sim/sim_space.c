@@ -12,6 +12,7 @@
 #define MIB	       (1ull << 20)
 #define HUGE_BYTES     (1ull << 40)
 #define FIXED_SEGMENTS 16u /* for the engine's reserve, the log's least budget, and the margin */
+#define LOG_SEGMENTS   5ull /* of those; a start on a full disk may add one for good */
 #define CELL_SEGMENTS  5ull /* for retained cells, and so that block files can grow */
 #define DATA_MIN       (3 * MIB)
 #define DATA_MAX       (9 * MIB)
@@ -99,6 +100,8 @@ static bool fits(const struct sim_node *n, uint64_t bytes, uint32_t segments)
 	const struct sim_cluster_config *c = &sim_cluster.cfg;
 
 	bytes += (uint64_t)(FIXED_SEGMENTS - segments) * c->segment_bytes;
+	if (sim_disk_log_bytes(n->machine.disk) > LOG_SEGMENTS * c->segment_bytes)
+		bytes += c->segment_bytes;
 	bytes += c->cells ? c->segment_bytes / 4 * 5 : 0; /* the log retains cells */
 	for (uint32_t group = 0; group < SIM_GROUPS_MAX; group++)
 		bytes += sim_disk_group_bytes(n->machine.disk, group);

@@ -50,6 +50,7 @@ uint64_t sim_disk_free_bytes(const struct sim_disk *d);
 uint64_t sim_disk_garbage(const struct sim_disk *d);
 uint64_t sim_disk_reserve_spent(const struct sim_disk *d); /* bytes that the reserve ever gave up */
 bool sim_disk_has_log(const struct sim_disk *d);
+uint64_t sim_disk_log_bytes(const struct sim_disk *d);
 
 /* A new disk is of a kind that has no cells. */
 void sim_disk_add_cells(struct sim_disk *d);

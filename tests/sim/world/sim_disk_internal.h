@@ -147,7 +147,6 @@ void sim_disk__write(struct sim_disk *d, struct sim_file *f, uint64_t offset, co
 bool sim_disk__tear(struct sim_disk *d, struct sim_file *f, uint64_t offset, const uint8_t *p,
 		    size_t len);
 void sim_disk__past_free(struct sim_disk *d, struct sim_past *p);
-uint64_t sim_disk__log_bytes(const struct sim_disk *d);
 
 /* ---- sim_disk_space.c ---- */
 

@@ -73,7 +73,7 @@ bool sim_disk_has_log(const struct sim_disk *d)
 	return !TAILQ_EMPTY(&d->files);
 }
 
-uint64_t sim_disk__log_bytes(const struct sim_disk *d)
+uint64_t sim_disk_log_bytes(const struct sim_disk *d)
 {
 	const struct sim_file *f;
 	uint64_t sum = 0;

@@ -24,7 +24,7 @@ uint64_t sim_disk_size(const struct sim_disk *d)
 
 uint64_t sim_disk_used(const struct sim_disk *d)
 {
-	return sim_disk__log_bytes(d) + sim_engine__bytes(d) + d->staged + d->garbage + d->reserve +
+	return sim_disk_log_bytes(d) + sim_engine__bytes(d) + d->staged + d->garbage + d->reserve +
 	       sim_disk_cells(d) * CELL_SIZE;
 }
 

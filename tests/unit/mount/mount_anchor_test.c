@@ -330,6 +330,8 @@ static void no_core_dump_waits_for_a_thread(void)
 }
 
 static const struct check_test tests[] = {
+	/* It must fork before the others start threads, which may hold a lock of the sanitizer. */
+	CHECK_TEST(no_core_dump_waits_for_a_thread),
 	CHECK_TEST(each_step_waits_for_the_last),
 	CHECK_TEST(a_new_program_that_hangs_is_dismissed),
 	CHECK_TEST(failed_upgrades_are_no_crashes),
@@ -341,6 +343,5 @@ static const struct check_test tests[] = {
 	CHECK_TEST(the_roots_of_chroots_and_containers_are_refused),
 	CHECK_TEST(commands_need_the_root_directory_and_a_request),
 	CHECK_TEST(later_versions_may_say_more),
-	CHECK_TEST(no_core_dump_waits_for_a_thread),
 };
 CHECK_MAIN(tests)

@@ -521,6 +521,21 @@ int kvf_report(struct kvf *f, uint32_t id, uint64_t timeout_ns, struct kv_report
 	return err;
 }
 
+uint64_t kvf_cut_log(struct kvf *f, uint32_t id, uint32_t group)
+{
+	const struct kv_group_status *g;
+	struct kv_node_status s;
+	uint64_t start;
+
+	(void)kvf_call(f, id, KV_FLUSH, (struct slice){0}, KVF_DEADLINE_NS, NULL, NULL);
+	if (kvf_status(f, id, &s) != 0)
+		return 0;
+	g = kvf_group(&s, group);
+	start = g ? g->log_start : 0;
+	kv_node_status_release(&s);
+	return start;
+}
+
 const struct kv_group_status *kvf_group(const struct kv_node_status *s, uint32_t group)
 {
 	for (uint32_t i = 0; i < s->group_count; i++)

@@ -88,6 +88,8 @@ struct slice kvf_key(const struct kvf *f, uint32_t group, const char *name, uint
 int kvf_status(struct kvf *f, uint32_t id, struct kv_node_status *out);
 int kvf_report(struct kvf *f, uint32_t id, uint64_t timeout_ns, struct kv_report *out);
 const struct kv_group_status *kvf_group(const struct kv_node_status *s, uint32_t group);
+/* Flushes node @id. Returns where the group's log begins now; 0: no answer. */
+uint64_t kvf_cut_log(struct kvf *f, uint32_t id, uint32_t group);
 uint32_t kvf_leader(struct kvf *f, uint32_t group); /* waits until one serves; 0: deadline */
 
 /* Asks again and again; false at the deadline. */

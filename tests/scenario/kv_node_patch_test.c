@@ -183,23 +183,9 @@ static void teardown(void)
 	kvf_close(&f);
 }
 
-static bool has_cut_missed_entries(uint32_t id)
-{
-	struct kv_node_status s;
-	bool cut;
-
-	flush(id);
-	if (kvf_status(&f, id, &s) != 0)
-		return false;
-	cut = kvf_group(&s, 1)->log_start > stopped_at + 1;
-	kv_node_status_release(&s);
-	return cut;
-}
-
 static void cut_logs(struct kvf *k)
 {
-	(void)k;
-	AWAIT(has_cut_missed_entries(1) && has_cut_missed_entries(2));
+	AWAIT(kvf_cut_log(k, 1, 1) > stopped_at + 1 && kvf_cut_log(k, 2, 1) > stopped_at + 1);
 }
 
 static void write_and_cut(struct kvf *k)

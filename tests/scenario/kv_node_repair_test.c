@@ -105,16 +105,7 @@ static void start_damaged(uint32_t id, enum kv_damage damage)
 
 static bool log_is_cut(struct kvf *k, void *ctx)
 {
-	uint32_t id = *(uint32_t *)ctx;
-	struct kv_node_status s;
-	bool cut;
-
-	(void)kvf_call(k, id, KV_FLUSH, (struct slice){0}, KVF_DEADLINE_NS, NULL, NULL);
-	if (kvf_status(k, id, &s) != 0)
-		return false;
-	cut = kvf_group(&s, 1)->log_start > 30;
-	kv_node_status_release(&s);
-	return cut;
+	return kvf_cut_log(k, *(uint32_t *)ctx, 1) > 30;
 }
 
 static void stale_story(struct kvf *k)

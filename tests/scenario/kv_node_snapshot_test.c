@@ -96,16 +96,9 @@ struct cut {
 
 static bool log_is_cut(struct kvf *k, void *ctx)
 {
-	struct cut *c = ctx;
-	struct kv_node_status s;
-	bool done = false;
+	const struct cut *c = ctx;
 
-	(void)kvf_call(k, c->node, KV_FLUSH, (struct slice){0}, 5 * NS_PER_S, NULL, NULL);
-	if (kvf_status(k, c->node, &s) != 0)
-		return false;
-	done = kvf_group(&s, 1)->log_start > c->beyond;
-	kv_node_status_release(&s);
-	return done;
+	return kvf_cut_log(k, c->node, 1) > c->beyond;
 }
 
 static uint64_t applied(struct kvf *k, uint32_t id)

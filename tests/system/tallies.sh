@@ -148,6 +148,18 @@ test_a_kept_copy_moves_only_when_its_node_is_given_up() {
 	wait $!
 	soon holds groups '.groups[1].members == [1, 2, 4]'
 }
+test_a_new_scrub_does_not_hide_the_damage() {
+	old_store_loses 1 2
+	for n in 1 2 3; do serve $n; done
+	soon all_serving
+	head -c 4M /dev/urandom | px put ballast
+	third_copy_is_kept
+	for n in 1 2 3; do node_kill $n TERM; done
+	for n in 1 2 3; do serve $n --scrub-rate 64K; done
+	soon all_serving
+	px scrub
+	exits 1 'left +damaged +by +the +last +scrub' px scrub --status
+}
 test_a_kept_short_copy_is_repaired_after_its_count() {
 	old_store_loses 2
 	for n in 1 2 3; do serve $n; done

@@ -140,6 +140,7 @@ struct sums {
 	uint64_t bytes;
 	uint32_t running, never, unsettled;
 	uint32_t repaired, damaged, missed; /* copies */
+	uint32_t suspects;		    /* damaged in the last scrub, and not judged again */
 	uint32_t only_copies, outvoted;	    /* of the damaged ones */
 };
 
@@ -199,6 +200,7 @@ static json_t *list_groups(const struct steering *s, struct sums *sum)
 
 		sum->bytes += g->record.bytes;
 		sum->running += g->record.running;
+		sum->suspects += hides_damage(&g->record);
 		sum->never += g->record.number == 0;
 		sum->unsettled += !is_settled(s, g);
 		if (prints)
@@ -249,11 +251,13 @@ static void sum_up(const struct steering *s, const struct sums *sum, struct msg 
 	msg_add(m, "%s checked in %u groups", size, x->count - sum->never);
 	if (sum->running)
 		msg_add(m, ", of which %u still run%s", sum->running, sum->running == 1 ? "s" : "");
-	if (sum->repaired + sum->damaged == 0)
+	if (sum->repaired + sum->damaged + sum->suspects == 0)
 		msg_add(m, "; no damage found");
 	add_copies(m, sum->repaired, "damaged copy is repaired", "damaged copies are repaired");
 	add_copies(m, sum->missed, "copy was not checked", "copies were not checked");
 	add_copies(m, sum->damaged, "copy is still damaged", "copies are still damaged");
+	add_copies(m, sum->suspects, "copy was left damaged by the last scrub",
+		   "copies were left damaged by the last scrub");
 	if (sum->only_copies)
 		msg_add(m, ". There is no other copy to repair from: check the disk, and restore the "
 			   "files that cannot be read from a backup");
@@ -287,7 +291,7 @@ static int tell(struct steering *s)
 			   "%s", m.text);
 	if (sum.unsettled)
 		return CLI_UNREACHABLE;
-	return judges && sum.damaged + sum.missed > 0 ? CLI_FAILED : rc;
+	return judges && sum.damaged + sum.missed + sum.suspects > 0 ? CLI_FAILED : rc;
 }
 
 static int run(struct steering *s)

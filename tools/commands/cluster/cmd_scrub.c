@@ -95,11 +95,16 @@ static bool hides_damage(const struct kv_scrub *r)
 	return r->suspect != 0;
 }
 
+static bool hides_findings(const struct kv_scrub *r)
+{
+	return hides_damage(r) || (r->complete_ns != r->ended_ns && r->note_count == 0);
+}
+
 static bool is_settled(const struct steering *s, const struct scrubbed *g)
 {
 	return g->known && g->record.number >= g->number &&
 	       !(s->waits && g->record.running &&
-		 (g->record.number == g->number || hides_damage(&g->record)));
+		 (g->record.number == g->number || hides_findings(&g->record)));
 }
 
 static void tell_repairs(const struct kv_scrub *r, uint32_t group, struct msg *text)

@@ -41,12 +41,13 @@ static void drop_worst(const struct plan *p, const struct plan_group *g, struct 
 	m->ids[m->count] = 0;
 }
 
-/* Replaces those that have to go, lost ones first, as far as there are nodes. Returns the first. */
+/* Replaces the lost members, or else the leaving ones, as far as there are nodes. Returns the first.
+ * A copy that a scrub has kept does not move, and must not hold up a repair. */
 static uint32_t replace(const struct plan *p, const struct plan_group *g, struct kv_members *m)
 {
 	uint32_t first = 0, dead = p->dead;
 
-	for (enum plan_health health = PLAN_LOST; health >= PLAN_LEAVING; health--) {
+	for (enum plan_health health = PLAN_LOST; health >= PLAN_LEAVING && !first; health--) {
 		for (uint32_t i = 0; i < m->count; i++) {
 			uint32_t old = m->ids[i], heir;
 			bool is_dead = p->node[old]->state == KV_NODE_DEAD;

@@ -34,6 +34,20 @@ static void a_draining_node_gives_up_leaderships_then_replicas(void)
 	CHECK_INT_EQ(pw.copies, 9);
 }
 
+static void a_repair_does_not_wait_for_a_drain(void)
+{
+	begin(3, 2, 1);
+	pw_set_leader(0, 1);
+	pw_lose(2, KV_NODE_DEAD);
+	pw_node(3)->state = KV_NODE_DRAINING;
+	start_all();
+	CHECK_INT_EQ(pw.roster.groups[0].move, KV_MOVE_COPYING);
+	CHECK_FALSE(kv_members_have(&pw.roster.groups[0].target, 2));
+	CHECK_TRUE(kv_members_have(&pw.roster.groups[0].target, 3));
+	pw_settle();
+	CHECK_INT_EQ(pw_holds(2) + pw_holds(3), 0);
+}
+
 static void lost_members_are_replaced_and_silent_ones_are_not(void)
 {
 	begin(3, 3, 4);
@@ -245,6 +259,7 @@ static void a_chosen_member_needs_room(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(a_draining_node_gives_up_leaderships_then_replicas),
+	CHECK_TEST(a_repair_does_not_wait_for_a_drain),
 	CHECK_TEST(lost_members_are_replaced_and_silent_ones_are_not),
 	CHECK_TEST(a_damaged_replica_moves_alone),
 	CHECK_TEST(the_most_endangered_group_comes_first),

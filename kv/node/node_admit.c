@@ -166,8 +166,10 @@ int kv__admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes)
 
 	if (group >= n->group_count)
 		return 0;
-	if (need == KV_NEED_SENT && kv__has_left(n->list[group]))
+	if (need == KV_NEED_SENT && kv__has_left(n->list[group])) {
+		n->list[group]->space.left_ns = env_mono_ns(n->env);
 		return space_is_ample(&n->space, kv__space_look(n, KV_SPACE_OLD_NS)) ? 0 : ERR_NOSPACE;
+	}
 	if (need == KV_NEED_SENT)
 		return takes(n, bytes, false) || takes(n, bytes, is_needed(n, group)) ? 0
 										      : ERR_NOSPACE;

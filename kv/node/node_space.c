@@ -32,7 +32,8 @@ static void count_promises(struct kv_node *n, struct space_figures *f, struct kv
 		f->pending += load.unapplied_bytes + kv__fetch_unstaged(g);
 		f->prepared += load.prepared_bytes;
 		f->fetching += kv__fetch_rest(g);
-		f->refuses |= space_is_recent(load.starved_ns, f->now_ns, SECOND_NS) && !kv__has_left(g);
+		f->refuses |= space_is_recent(load.starved_ns, f->now_ns, SECOND_NS) &&
+			      load.starved_ns > g->space.left_ns && !kv__has_left(g);
 		a->freeing |= g->transfer.fetch && n->groups[i];
 		if (is_behind(g, f->now_ns)) {
 			kv_account_set_behind(a, i);

@@ -12,6 +12,7 @@ struct group_space {
 	uint64_t lacks_ns; /* when a state transfer last found too little space; 0: it has not */
 	uint64_t lacks_slot; /* of that state, if the log may still bring as much; or 0 */
 	uint64_t outruns_ns; /* since when writers wait for a follower; 0: they do not */
+	uint64_t left_ns;    /* when it last got entries as a former member */
 	bool on_loan;	     /* the reserve pays for its next state */
 };
 

@@ -472,6 +472,11 @@ static bool take(const struct options *o, struct totals *t, struct child *c, int
 		return true;
 	}
 	t->failed++;
+	if (told_to_stop && WIFSIGNALED(status) && WTERMSIG(status) == SIGTERM) {
+		printf("seed %llu: has no verdict, because SIGTERM ended the batch\n",
+		       (unsigned long long)c->seed);
+		return false;
+	}
 	if (WIFSIGNALED(status) && (WTERMSIG(status) == SIGPROF || WTERMSIG(status) == SIGALRM))
 		printf("seed %llu: HANGS (more than %u s)\n", (unsigned long long)c->seed,
 		       o->limit_s);

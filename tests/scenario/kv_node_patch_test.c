@@ -185,6 +185,8 @@ static void teardown(void)
 
 static void cut_logs(struct kvf *k)
 {
+	flush(1);
+	flush(2);
 	AWAIT(kvf_cut_log(k, 1, 1) > stopped_at + 1 && kvf_cut_log(k, 2, 1) > stopped_at + 1);
 }
 

@@ -96,7 +96,8 @@ has_all() { # has_all ROOT LIST: reads past all caches
 	local name offset bytes
 	while read -r name offset bytes; do
 		timeout -s KILL 60 dd if="$1/$name" iflag=direct bs=1M status=none |
-			cmp -n "$bytes" -i "0:$offset" - "$T/pool" || die "$name lacks acknowledged data" || return
+			cmp -n "$bytes" -i "0:$offset" - "$T/pool" ||
+			die "$name lacks acknowledged data, or dd failed (status ${PIPESTATUS[0]}; 137: too slow)" || return
 	done <"$2"
 }
 nothing_lost() { has_all "$MNT" "$T/acked"; }

@@ -101,7 +101,12 @@ transfer() {
 	is_whole "$MNT/dir"
 }
 shard_move() {
-	px shards move 0000 2 --wait
+	# Only the replacement of the damaged replica may undo the move.
+	if ! px shards move 0000 2 --wait; then
+		grep 'has a damaged replica' "$T"/data/n?.log
+		grep 'is undone: group 1 changes its members' "$T"/data/n?.log
+		soon px shards move 0000 2 --wait
+	fi
 	[ "$(group_of "$MNT/dir")" = 2 ]
 	is_whole "$MNT/dir"
 }

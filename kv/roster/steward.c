@@ -326,6 +326,21 @@ static int claim_groups(struct kv_steward *s, const struct kv_steer *q, struct m
 		       "groups`, and run the command again if you need more", q->from);
 }
 
+/* A leader that has proposed a STOP no longer serves, so the survey shows no leader. */
+static bool lags_without_leader(const struct kv_steward *s, uint32_t group)
+{
+	const struct kv_roster_group *g = &s->cfg.roster->groups[group];
+
+	for (uint32_t i = 0; i < g->members.count; i++) {
+		uint32_t id = g->members.ids[i];
+		const struct kv_group_report *x = kv_survey_replica(&s->survey, id, group);
+
+		if (x && x->epoch == g->epoch && x->level < s->survey.of[id]->mark)
+			return !kv_survey_leader(&s->survey, s->cfg.roster, group);
+	}
+	return false;
+}
+
 /* A group is born at level 3. The STOP that raises it would end a change of members that begins
  * now. */
 static bool is_leveling(const struct kv_steward *s, uint32_t group)
@@ -334,7 +349,7 @@ static bool is_leveling(const struct kv_steward *s, uint32_t group)
 
 	return group < r->group_count && r->groups[group].move == KV_MOVE_STEADY &&
 	       kv_survey_target(&s->survey, r) > KV_LEVEL_SHARDS &&
-	       (steward__lags(s, group) || steward__newest(s, group));
+	       (steward__lags(s, group) || lags_without_leader(s, group) || steward__newest(s, group));
 }
 
 int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t now_ns, struct msg *m)

@@ -19,6 +19,7 @@ static struct {
 	uint32_t speaks, mark; /* 0: it is silent */
 } programs[NODES + 1];
 static uint32_t logged, marked, orders;
+static bool has_proposed_stop;
 static struct msg why;
 
 static void on_poll(void *ctx, uint32_t node, bool with_roster)
@@ -47,7 +48,7 @@ static void report(struct kv_steward *s, uint32_t id, uint64_t now_ns)
 				    .epoch = group.epoch,
 				    .level = logged,
 				    .members = group.members,
-				    .serving = id == 1};
+				    .serving = id == 1 && !has_proposed_stop};
 	struct kv_report r = {.level = programs[id].speaks,
 			      .mark = programs[id].mark,
 			      .node = id,
@@ -141,6 +142,10 @@ static void a_change_of_members_waits_for_the_level(void)
 	CHECK_ERR(run(&(struct kv_steer){KV_STEER_MEMBERS, .members = {3, {1, 2, 4}}}), ERR_BUSY);
 	CHECK_CONTAINS(why.text, "has not logged the level");
 	CHECK_TRUE(orders > 0);
+	has_proposed_stop = true;
+	CHECK_ERR(run(&(struct kv_steer){KV_STEER_MEMBERS, .members = {3, {1, 2, 4}}}), ERR_BUSY);
+	CHECK_CONTAINS(why.text, "has not logged the level");
+	has_proposed_stop = false;
 }
 
 #define T(fn) CHECK_TEST_WITH(setup, NULL, fn)

@@ -262,7 +262,9 @@ follow_advice() { # follow_advice FILE: runs its last advice as typed
 	read -ra words < <(grep -o 'paxfs snapshot rm [^`]*' "$1" | tail -n 1)
 	px "${words[@]:1}"
 }
-fill_store() { never dd if=/dev/urandom of="$MNT/$1" bs=1M status=none; }
+fill_store() { never dd if=/dev/urandom of="$MNT/$1" bs=1M oflag=append conv=notrunc status=none; }
+# A full store may regain some space when its nodes cut their logs or compact.
+when_full() { "$@" || { fill_store filler && "$@"; }; }
 test_a_full_store_names_its_snapshots() {
 	head -c 60M /dev/urandom >"$MNT/shared"
 	snap create early
@@ -273,13 +275,13 @@ test_a_full_store_names_its_snapshots() {
 	for i in 1 2 3; do leave_free 200 "$T/data/n$i"; done
 	fill_store filler
 	advice='data: hoard .[56][0-9]\..M.*paxfs snapshot rm --with-older hoard.* deletes 2 snapshots and frees'
-	soon exits 1 "no space left.*$advice" px put more -f "$T/large"
-	soon exits 2 "is full.*$advice" px health
-	with ann exits 2 'is full' px health
+	soon when_full exits 1 "no space left.*$advice" px put more -f "$T/large"
+	soon when_full exits 2 "is full.*$advice" px health
+	soon when_full with ann exits 2 'is full' px health
 	never grep hoard "$T/said"
 	exits 1 "no space left.*$advice" snap restore hoard /shared
 	soon grep -E "no space left.*$advice" "$T/data/mount.log"
-	(cd "$MNT" && exits 1 "no space for the transaction.*$advice" px txn -- cp "$T/large" copy)
+	(cd "$MNT" && soon when_full exits 1 "no space for the transaction.*$advice" px txn -- cp "$T/large" copy)
 	PAXFS_ENDPOINTS='' follow_advice "$T/said"
 	soon px put more -f "$T/large"
 }
@@ -290,7 +292,7 @@ test_a_full_store_lets_users_in_and_frees_its_files() {
 	PAXFS_KEY_FILE=$(mount_key) px mount "$EP" "$MNT2"
 	ls -l "$MNT2"
 	cmp "$MNT2/more" "$T/large"
-	soon exits 2 'with-older last. deletes 2 snapshots and lets you free space by deleting files' px health
+	soon when_full exits 2 'with-older last. deletes 2 snapshots and lets you free space by deleting files' px health
 	follow_advice "$T/said"
 	rm "$MNT2/filler"
 	px del rest

@@ -277,11 +277,13 @@ test_a_full_store_names_its_snapshots() {
 	advice='data: hoard .[56][0-9]\..M.*paxfs snapshot rm --with-older hoard.* deletes 2 snapshots and frees'
 	soon when_full exits 1 "no space left.*$advice" px put more -f "$T/large"
 	soon when_full exits 2 "is full.*$advice" px health
-	soon when_full with ann exits 2 'is full' px health
+	soon when_full with ann exits 2 . px health
+	tr '\n' ' ' <"$T/said" | grep 'is full'
 	never grep hoard "$T/said"
 	exits 1 "no space left.*$advice" snap restore hoard /shared
 	soon grep -E "no space left.*$advice" "$T/data/mount.log"
-	(cd "$MNT" && soon when_full exits 1 "no space for the transaction.*$advice" px txn -- cp "$T/large" copy)
+	(cd "$MNT" && soon when_full exits 1 . px txn -- cp "$T/large" copy)
+	tr '\n' ' ' <"$T/said" | grep -E "no space for the transaction.*$advice"
 	PAXFS_ENDPOINTS='' follow_advice "$T/said"
 	soon px put more -f "$T/large"
 }

@@ -326,19 +326,25 @@ static int claim_groups(struct kv_steward *s, const struct kv_steer *q, struct m
 		       "groups`, and run the command again if you need more", q->from);
 }
 
-/* A leader that has proposed a STOP no longer serves, so the survey shows no leader. */
-static bool lags_without_leader(const struct kv_steward *s, uint32_t group)
+/* The group lags, and has the majority that a STOP needs. A leader that has proposed the STOP no
+ * longer serves, so without a leader the report of any member counts. */
+static bool will_log_level(const struct kv_steward *s, uint32_t group)
 {
 	const struct kv_roster_group *g = &s->cfg.roster->groups[group];
+	uint32_t leader = kv_survey_leader(&s->survey, s->cfg.roster, group), sound = 0;
+	bool lags = false;
 
 	for (uint32_t i = 0; i < g->members.count; i++) {
 		uint32_t id = g->members.ids[i];
+		const struct kv_report *r = s->survey.of[id];
 		const struct kv_group_report *x = kv_survey_replica(&s->survey, id, group);
 
-		if (x && x->epoch == g->epoch && x->level < s->survey.of[id]->mark)
-			return !kv_survey_leader(&s->survey, s->cfg.roster, group);
+		if (!r || kv_report_group(r, group)->holds == KV_HOLDS_DAMAGED)
+			continue;
+		sound++;
+		lags |= (!leader || id == leader) && x && x->epoch == g->epoch && x->level < r->mark;
 	}
-	return false;
+	return lags && sound > g->members.count / 2;
 }
 
 /* A group is born at level 3. The STOP that raises it would end a change of members that begins
@@ -349,7 +355,7 @@ static bool is_leveling(const struct kv_steward *s, uint32_t group)
 
 	return group < r->group_count && r->groups[group].move == KV_MOVE_STEADY &&
 	       kv_survey_target(&s->survey, r) > KV_LEVEL_SHARDS &&
-	       (steward__lags(s, group) || lags_without_leader(s, group) || steward__newest(s, group));
+	       (will_log_level(s, group) || steward__newest(s, group));
 }
 
 int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t now_ns, struct msg *m)

@@ -4,6 +4,8 @@
 #include "kv/roster/steward.h"
 #include "tests/lib/check.h"
 
+#include <string.h>
+
 #define NODES 4u /* the last holds nothing */
 
 static struct kv_roster_node nodes[NODES];
@@ -17,6 +19,7 @@ static const struct kv_roster roster = {.version = 9,
 					.group_count = 1};
 static struct {
 	uint32_t speaks, mark; /* 0: it is silent */
+	enum kv_holding holds;
 } programs[NODES + 1];
 static uint32_t logged, marked, orders;
 static bool has_proposed_stop;
@@ -42,9 +45,22 @@ static int on_mark(void *ctx, uint32_t level, struct msg *m)
 	return 0;
 }
 
+static int on_propose(void *ctx, struct slice next)
+{
+	(void)ctx;
+	(void)next;
+	return ERR_BUSY;
+}
+
+static void on_note(void *ctx, const char *line)
+{
+	(void)ctx;
+	(void)line;
+}
+
 static void report(struct kv_steward *s, uint32_t id, uint64_t now_ns)
 {
-	struct kv_group_report x = {.holds = id < NODES ? KV_HOLDS_STATE : KV_HOLDS_NOTHING,
+	struct kv_group_report x = {.holds = programs[id].holds,
 				    .epoch = group.epoch,
 				    .level = logged,
 				    .members = group.members,
@@ -62,7 +78,11 @@ static void report(struct kv_steward *s, uint32_t id, uint64_t now_ns)
 /* A new steward works for 5 s, and is asked all that time, or until it refuses. */
 static int run(const struct kv_steer *q)
 {
-	static const struct kv_steward_io io = {.poll = on_poll, .order = on_order, .mark = on_mark};
+	static const struct kv_steward_io io = {.poll = on_poll,
+						.order = on_order,
+						.propose = on_propose,
+						.mark = on_mark,
+						.note = on_note};
 	const struct kv_steward_config cfg = {.roster = &roster, .dead_after_ns = UINT64_MAX, .io = &io};
 	struct kv_steward *s = kv_steward_new(&cfg, NS_PER_S);
 	int err = ERR_BUSY;
@@ -88,10 +108,12 @@ static int finish(uint32_t without)
 static void setup(void)
 {
 	logged = KV_LEVEL_ROSTER;
+	has_proposed_stop = false;
 	for (uint32_t id = 1; id <= NODES; id++) {
 		nodes[id - 1] = (struct kv_roster_node){.id = id};
 		programs[id].speaks = KV_LEVEL;
 		programs[id].mark = KV_LEVEL_ROSTER;
+		programs[id].holds = id < NODES ? KV_HOLDS_STATE : KV_HOLDS_NOTHING;
 	}
 }
 
@@ -135,23 +157,41 @@ static void the_next_steward_goes_on_to_the_end(void)
 	CHECK_OK(finish(0));
 }
 
-static void a_change_of_members_waits_for_the_level(void)
+static bool change_waits_at(uint32_t level)
 {
 	programs[1].mark = programs[2].mark = programs[3].mark = programs[4].mark = KV_LEVEL;
-	logged = KV_LEVEL_SHARDS;
-	CHECK_ERR(run(&(struct kv_steer){KV_STEER_MEMBERS, .members = {3, {1, 2, 4}}}), ERR_BUSY);
-	CHECK_CONTAINS(why.text, "has not logged the level");
+	logged = level;
+	return run(&(struct kv_steer){KV_STEER_MEMBERS, .members = {3, {1, 2, 4}}}) == ERR_BUSY &&
+	       strstr(why.text, "has not logged the level");
+}
+
+static void a_change_of_members_waits_for_the_level(void)
+{
+	CHECK_TRUE(change_waits_at(KV_LEVEL_SHARDS));
 	CHECK_TRUE(orders > 0);
 	has_proposed_stop = true;
-	CHECK_ERR(run(&(struct kv_steer){KV_STEER_MEMBERS, .members = {3, {1, 2, 4}}}), ERR_BUSY);
-	CHECK_CONTAINS(why.text, "has not logged the level");
-	has_proposed_stop = false;
+	CHECK_TRUE(change_waits_at(KV_LEVEL_SHARDS));
+	programs[2].holds = programs[3].holds = KV_HOLDS_NOTHING; /* old reports of a new group */
+	CHECK_TRUE(change_waits_at(KV_LEVEL_SHARDS));
+	CHECK_TRUE(!change_waits_at(KV_LEVEL));
+	CHECK_CONTAINS(why.text, "has not stored the change");
+}
+
+static void a_group_without_a_sound_majority_does_not_wait(void)
+{
+	programs[3].holds = KV_HOLDS_DAMAGED;
+	CHECK_TRUE(change_waits_at(KV_LEVEL_SHARDS));
+	programs[2].holds = KV_HOLDS_DAMAGED;
+	CHECK_TRUE(!change_waits_at(KV_LEVEL_SHARDS));
+	programs[2].speaks = programs[3].speaks = 0;
+	CHECK_TRUE(!change_waits_at(KV_LEVEL_SHARDS));
 }
 
 #define T(fn) CHECK_TEST_WITH(setup, NULL, fn)
 static const struct check_test tests[] = {
 	T(nothing_happens_unasked),
 	T(a_change_of_members_waits_for_the_level),
+	T(a_group_without_a_sound_majority_does_not_wait),
 	T(an_older_node_holds_the_level_back),
 	T(a_silent_node_must_be_named_or_forgotten),
 	T(the_next_steward_goes_on_to_the_end),

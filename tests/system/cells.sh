@@ -259,7 +259,11 @@ test_a_damaged_entry_was_never_chosen() {
 	for n in 2 3 1; do serve $n; done
 	until_true 30 has_logged 1 'this replica is repaired'
 }
-sources_have_shrunk() { du -sm "$T"/data/n[12]/blocks | awk '$1 > 48 {exit 1}'; }
+source_has_shrunk() { # a node that was never asked for the entry retains its log, and so the blocks
+	local n
+	n=$(sed -n 's/.*group=1: snapshot of slot .* from node \(.\) installed.*/\1/p' "$T/data/n3.log" | tail -n 1)
+	[ "$(du -sm "$T/data/n$n/blocks" | cut -f1)" -le 48 ]
+}
 test_a_follower_passes_an_entry_that_nobody_can_read() {
 	three_nodes
 	put "$MNT" d0/big 64
@@ -273,7 +277,7 @@ test_a_follower_passes_an_entry_that_nobody_can_read() {
 	serve 3
 	soon has_logged 3 'group=1: snapshot of slot .* installed'
 	remove big # the finished transfer must not pin it
-	until_true 20 sources_have_shrunk
+	until_true 20 source_has_shrunk
 	nothing_lost
 	same_and_clean
 }

@@ -17,7 +17,7 @@ seeded=(unit/check/check_elle unit/check/check_sums unit/check/check_wgl scenari
 mkdir -p "$BUILD"
 parts_begin "$BUILD/hunt-results.txt"
 not_run=()
-part build "${make_part[@]}" all helpers releases || { parts_end || exit 1; }
+part build "${make_part[@]}" all helpers releases "$BUILD/paxfs-sim" || { parts_end || exit 1; }
 for name in $PARTS; do
 	case $name in
 	sim) part sim "${make_part[@]}" sim-fresh || true ;;

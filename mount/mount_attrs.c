@@ -1,29 +1,60 @@
 /* With -o cache=fsync the kernel keeps attributes for a moment, and the mount ends that time before
  * they change (docs/internals/leases.md, "The kernel's timeouts").
  *
- * The kernel starts a timeout when the caller runs again, however late. So an inode stays in the
- * table from its first timeout until a notice, which a sweep sends before the lease can end.
+ * The kernel starts a timeout when the caller runs again, however late. So it counts as running
+ * until a notice, which a sweep sends before the lease can end.
+ *
+ * The kernel marks attributes valid before it stores them, and stat(2) takes no lock. So it must
+ * never take new attributes with a timeout, or before the time of an earlier one has passed.
+ *
+ *             timeout              notice            the time has passed
+ *     absent ---------> RUNNING <=========> NOTICED ---------------------> absent
+ *                                 timeout
  */
 #include <errno.h>
 #include <linux/fuse.h>
+#include <time.h>
 
 #include "base/mem.h"
+#include "base/random.h"
 #include "base/timeouts.h"
 #include "base/u64.h"
+#include "mount/handover/handover_state.h"
 #include "mount/mount_internal.h"
 
-#define TIMEOUT_NS (20 * NS_PER_MS)
-#define SWEEP_NS   (FS_STABLE_NS - TIMEOUT_NS)
+#define SWEEP_NS   (FS_STABLE_NS - MOUNT_KEPT_NS)
 #define REPEAT_NS  NS_PER_MS
-#define TIMED_MAX  2048u /* bounds the time of a sweep */
+#define STALL_NS   (100 * NS_PER_MS) /* by then, a caller has handled its answer */
+#define BACKOFF_NS NS_PER_S	     /* without new timeouts, after a call had to wait */
+#define WAITS_MAX  6u		     /* in one backoff; then directories get no renewals either */
+#define TIMED_MAX  2048u	     /* RUNNING ones; bounds the time of a sweep */
+#define RUNNING	   UINT64_MAX
 
-_Static_assert(TIMEOUT_NS < FS_STABLE_NS, "the sweep comes before the lease can end");
+_Static_assert(MOUNT_KEPT_NS < FS_STABLE_NS, "the sweep comes before the lease can end");
 _Static_assert(CLAIM_TRUST_NS + FS_STABLE_NS < CLAIM_GRACE_NS, "and before the claim can end");
 
 struct mount_timed {
-	fs_ino ino;
+	struct fs_attr attr; /* that the kernel has */
+	uint64_t end_ns;     /* by mount__kernel_ns(), or RUNNING */
 	UT_hash_handle hh;
 };
+
+uint64_t mount__kernel_ns(void)
+{
+	struct timespec t;
+
+	(void)clock_gettime(CLOCK_MONOTONIC_COARSE, &t);
+	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
+}
+
+/* The kernel rounds a timeout up to ticks, and keeps an answer through the last one. */
+uint64_t mount__timeout_end_ns(void)
+{
+	struct timespec tick;
+
+	(void)clock_getres(CLOCK_MONOTONIC_COARSE, &tick);
+	return mount__kernel_ns() + MOUNT_KEPT_NS + 2 * (uint64_t)tick.tv_nsec;
+}
 
 static void sweep(struct env_timer *t)
 {
@@ -48,19 +79,26 @@ static struct mount_timed *find(const struct mount *mt, fs_ino ino)
 	return t;
 }
 
-/* A notice without a range waits for no request, so the loop may send it. After ENOENT, either a
- * FORGET is on its way, or an answer from which the kernel will make the inode. */
+/* A notice without a range waits for no request, so the loop may send it. */
+static int notify(struct mount *mt, fs_ino ino)
+{
+	uint64_t id = mount__live_id(mt, ino);
+
+	return mt->stopping ? 0 : fuse_lowlevel_notify_inval_inode(mt->session, id, -1, 0);
+}
+
+/* After ENOENT, either a FORGET is on its way, or an answer from which the kernel will make the
+ * inode. */
 static void expire(struct mount *mt, struct mount_timed *t)
 {
-	uint64_t id = mount__live_id(mt, t->ino);
-	int err = mt->stopping ? 0 : fuse_lowlevel_notify_inval_inode(mt->session, id, -1, 0);
-
-	if (err == -ENOENT && mount__inode_find(mt->inodes, t->ino)) {
+	if (t->end_ns != RUNNING)
+		return;
+	if (notify(mt, t->attr.ino) == -ENOENT && mount__inode_find(mt->inodes, t->attr.ino)) {
 		sweep_within(mt, REPEAT_NS);
 		return;
 	}
-	HASH_DEL(mt->attrs.timed, t);
-	mem_free(t);
+	t->end_ns = mount__timeout_end_ns();
+	mt->attrs.running--;
 }
 
 void mount__attrs_expire(void *mount, fs_ino ino)
@@ -76,8 +114,17 @@ void mount__attrs_expire_place(struct mount *mt, uint16_t place)
 	struct mount_timed *t, *next;
 
 	HASH_ITER(hh, mt->attrs.timed, t, next)
-	if (t->ino >> FS_NUMBER_BITS == place)
+	if (t->attr.ino >> FS_NUMBER_BITS == place)
 		expire(mt, t);
+}
+
+static void sweep_one(struct mount *mt, struct mount_timed *t)
+{
+	expire(mt, t);
+	if (!mt->stopping && mount__kernel_ns() < t->end_ns)
+		return;
+	HASH_DEL(mt->attrs.timed, t);
+	mem_free(t);
 }
 
 void mount__attrs_expire_all(struct mount *mt)
@@ -86,46 +133,170 @@ void mount__attrs_expire_all(struct mount *mt)
 
 	env_timer_cancel(loop_env(mt->loop), &mt->attrs.sweep);
 	HASH_ITER(hh, mt->attrs.timed, t, next)
-	expire(mt, t);
+	sweep_one(mt, t);
+	if (mt->attrs.timed)
+		sweep_within(mt, SWEEP_NS);
 }
 
-/* An answer with new permissions gets no timeout: if its notice overtook it, the kernel would check
- * the caller against the old ones. A new ctime may stand for another mount's new ACL. */
+/* ---- answers with new attributes ---- */
+
+static const struct fuse_in_header *request(void)
+{
+	return mount__request()->buf.mem;
+}
+
+/* The kernel takes any other answer even after a notice. */
+static bool only_asks(void)
+{
+	return request()->opcode == FUSE_GETATTR || request()->opcode == FUSE_LOOKUP;
+}
+
+/* stat(2) still gets an ignored answer, but the kernel goes on with its old permissions and size. */
+static bool may_be_ignored(const struct fs_attr *a, const struct fs_attr *old)
+{
+	return only_asks() && S_ISDIR(a->mode) && a->mode == old->mode && a->uid == old->uid &&
+	       a->gid == old->gid;
+}
+
+/* The call may have made its change, so a signal must not end it. */
+static void sleep_until(uint64_t end_ns)
+{
+	bool interrupted = false;
+
+	while (mount__kernel_ns() < end_ns) {
+		if (fiber_sleep(REPEAT_NS) != 0) {
+			interrupted = true;
+			fiber_interrupt_clear();
+		}
+	}
+	if (interrupted)
+		fiber_interrupt(fiber_self());
+}
+
+/* NULL: the time of the inode's last timeout has passed, or the user accepts old answers. */
+static struct mount_timed *find_unended(const struct mount *mt, fs_ino ino)
+{
+	struct mount_timed *t = find(mt, ino);
+
+	if (!t || mount__view() || mt->cfg->options->attr_timeout_ns)
+		return NULL;
+	return mount__kernel_ns() < t->end_ns ? t : NULL;
+}
+
+static void stop_renewals(struct mount *mt, fs_ino ino)
+{
+	mt->attrs.told[ino % MOUNT_TOLD] = (struct mount_told){0};
+}
+
+/* More changes may follow, so one wait serves all timeouts. */
+static void outwait(struct mount *mt, const struct mount_timed *t)
+{
+	struct mount_backoff *b = &mt->attrs.backoff[S_ISDIR(t->attr.mode)];
+	uint64_t end_ns = t->end_ns;
+
+	if (mount__kernel_ns() >= b->end_ns)
+		*b = (struct mount_backoff){.end_ns = mount__kernel_ns() + BACKOFF_NS};
+	b->waits++;
+	mount__attrs_expire_all(mt);
+	sleep_until(u64_min(end_ns, mount__timeout_end_ns()));
+}
+
+void mount__attrs_before_change(struct mount *mt, fs_ino ino)
+{
+	const struct mount_timed *t = find_unended(mt, ino);
+
+	if (mt->cfg->options->cache_fsync)
+		stop_renewals(mt, ino);
+	if (t)
+		outwait(mt, t);
+}
+
+bool mount__attrs_before_answer(struct mount *mt, const struct fs_attr *a)
+{
+	struct mount_timed *t = find_unended(mt, a->ino);
+
+	if (!t || memcmp(&t->attr, a, sizeof(*a)) == 0)
+		return false;
+	stop_renewals(mt, a->ino);
+	if (may_be_ignored(a, &t->attr)) {
+		expire(mt, t);
+		(void)notify(mt, a->ino);
+		return false;
+	}
+	outwait(mt, t);
+	return true;
+}
+
+/* ---- giving timeouts ---- */
+
+static uint64_t hash_of(const struct fs_attr *a)
+{
+	uint64_t words[sizeof(*a) / sizeof(uint64_t)], hash = 0;
+
+	memcpy(words, a, sizeof(words));
+	for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++)
+		hash = splitmix64(&(uint64_t){hash ^ words[i]});
+	return hash;
+}
+
+/* Notes this answer. True: the kernel has these attributes, and a notice can overtake the answer.
+ * Soon after a change, late callers can make the kernel ignore an answer, or take an older one. */
 static bool repeats(struct mount *mt, const struct fs_attr *a)
 {
-	struct mount_told *last = &mt->attrs.told[a->ino % MOUNT_TOLD], was = *last;
+	const struct mount_inode *e = mount__inode_find(mt->inodes, a->ino); /* NULL: the root */
+	struct mount_told *told = &mt->attrs.told[a->ino % MOUNT_TOLD];
+	uint64_t hash = hash_of(a), now_ns = mount__kernel_ns();
+	uint32_t thread = request()->pid;
+	bool has_run; /* the caller has handled the last answer */
 
-	*last = (struct mount_told){a->ino, a->ctime_ns, a->mode, a->uid, a->gid};
-	return was.ino == a->ino && was.mode == a->mode && was.uid == a->uid && was.gid == a->gid &&
-	       (was.ctime_ns == a->ctime_ns || fs_is_claimed(mt->fs, a->ino));
+	if (told->hash != hash)
+		*told = (struct mount_told){.hash = hash, .due_ns = now_ns + STALL_NS};
+	/* The page cache's rules need the GETATTRs of an open file. */
+	if (!only_asks() || (e && e->pages))
+		return false;
+	if (request()->opcode == FUSE_LOOKUP && (!e || e->lookups == 1)) {
+		if (e && mt->state->head->crashes == 0) /* the kernel makes the inode from it */
+			told->stage = TOLD_TAKEN;
+		return false;
+	}
+	has_run = told->stage != TOLD_NEW && thread && thread == told->thread;
+	if (told->stage != TOLD_TAKEN && (has_run || now_ns >= told->due_ns)) {
+		told->stage++;
+		told->due_ns = now_ns + STALL_NS;
+	}
+	told->thread = thread;
+	return told->stage == TOLD_TAKEN;
 }
 
-/* The kernel takes any other answer even after a notice. @e is NULL for the root. */
-static bool can_be_overtaken(const struct fuse_in_header *request, const struct mount_inode *e)
+/* A timeout can make a later answer wait. That of a file saves only the GETATTR after a LOOKUP. */
+static bool pays(const struct mount *mt, const struct fs_attr *a, bool renews)
 {
-	return request->opcode == FUSE_GETATTR ||
-	       (request->opcode == FUSE_LOOKUP && e && e->lookups > 1);
+	const struct mount_backoff *b = &mt->attrs.backoff[S_ISDIR(a->mode)];
+
+	if (mount__kernel_ns() < b->end_ns)
+		return S_ISDIR(a->mode) && renews && b->waits < WAITS_MAX;
+	return S_ISDIR(a->mode) || renews || request()->opcode == FUSE_LOOKUP;
 }
 
 static uint64_t exact_timeout_ns(struct mount *mt, const struct fs_attr *a)
 {
-	const struct mount_inode *e;
 	struct mount_timed *t;
 
 	if (!mt->cfg->options->cache_fsync || mt->stopping || mount__view() || !repeats(mt, a))
 		return 0;
-	e = mount__inode_find(mt->inodes, a->ino);
-	if (e && e->pages) /* the page cache's rules need the GETATTRs of an open file */
+	t = find(mt, a->ino);
+	if (!pays(mt, a, t != NULL) || !fs_attr_is_stable(mt->fs, a))
 		return 0;
-	if (!can_be_overtaken(mount__request()->buf.mem, e) || !fs_attr_is_stable(mt->fs, a))
-		return 0;
-	if (find(mt, a->ino))
-		return TIMEOUT_NS;
-	t = mem_must_alloc(sizeof(*t));
-	t->ino = a->ino;
-	HASH_ADD(hh, mt->attrs.timed, ino, sizeof(t->ino), t);
-	sweep_within(mt, HASH_COUNT(mt->attrs.timed) < TIMED_MAX ? SWEEP_NS : 0);
-	return TIMEOUT_NS;
+	if (!t) {
+		t = mem_must_alloc(sizeof(*t));
+		t->attr.ino = a->ino;
+		HASH_ADD(hh, mt->attrs.timed, attr.ino, sizeof(t->attr.ino), t);
+	}
+	if (t->end_ns != RUNNING)
+		sweep_within(mt, ++mt->attrs.running < TIMED_MAX ? SWEEP_NS : 0);
+	t->attr = *a;
+	t->end_ns = RUNNING;
+	return MOUNT_KEPT_NS;
 }
 
 uint64_t mount__attrs_timeout_ns(struct mount *mt, const struct fs_attr *a)

@@ -47,9 +47,20 @@ struct mount_root { /* mount_root.c */
 
 #define MOUNT_TOLD 65536u
 struct mount_told { /* mount_attrs.c: from the last answer about an inode */
-	fs_ino ino;
-	int64_t ctime_ns;
-	uint32_t mode, uid, gid;
+	uint64_t hash;	 /* of the attributes */
+	uint64_t due_ns; /* the next stage may begin */
+	uint32_t thread; /* that got it; 0: unknown */
+	enum {
+		TOLD_NEW,     /* calls from before the change may be under way */
+		TOLD_SETTLED, /* this request may have been the last of them */
+		TOLD_OFFERED, /* the kernel takes an answer when its caller runs */
+		TOLD_TAKEN,
+	} stage;
+};
+
+struct mount_backoff { /* mount_attrs.c: calls had to wait for timeouts */
+	uint64_t end_ns;
+	uint32_t waits;
 };
 
 #define MOUNT_IO_FILES 16u
@@ -122,6 +133,8 @@ struct mount {
 	} queue;
 	struct { /* mount_attrs.c */
 		struct mount_timed *timed;
+		uint32_t running;		 /* those that still need a notice */
+		struct mount_backoff backoff[2]; /* of files, of directories */
 		struct env_timer sweep;
 		struct mount_told told[MOUNT_TOLD]; /* by number; a collision costs a GETATTR */
 	} attrs;
@@ -262,7 +275,14 @@ void mount__queue_ending(struct mount *mt); /* these three: from the drainer */
 void mount__queue_await_stall(struct mount *mt, uint64_t stall_ns); /* or an empty queue */
 void mount__queue_ended(struct mount *mt);
 
-/* ---- mount_attrs.c: attributes that the kernel keeps; none of these waits ---- */
+/* ---- mount_attrs.c: attributes that the kernel keeps ---- */
+#define MOUNT_KEPT_NS (20 * NS_PER_MS) /* the timeout of attributes and names */
+uint64_t mount__kernel_ns(void);       /* moves with the ticks by which the kernel counts timeouts */
+uint64_t mount__timeout_end_ns(void);  /* of one that has begun by now */
+/* Only these two wait, for the end of a timeout. The first precedes a change whose answer has the
+ * inode's attributes, so that they need not grow old in the second. True: it has waited. */
+void mount__attrs_before_change(struct mount *mt, fs_ino ino);
+bool mount__attrs_before_answer(struct mount *mt, const struct fs_attr *a);
 /* Right before an answer with attributes: its timeout in the live tree. */
 uint64_t mount__attrs_timeout_ns(struct mount *mt, const struct fs_attr *a);
 void mount__attrs_expire(void *mount, fs_ino ino);

@@ -10,14 +10,12 @@
  */
 #include <linux/fuse.h>
 #include <stdio.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/pages/mount_pages.h"
 
-#define TIMEOUT_NS (20 * NS_PER_MS)
 #define POLL_NS	   NS_PER_MS /* between two sweeps while an answer waits */
 #define MOVED_S	   10u	     /* a directory that has moved gets no timeout for so long */
 #define DIR_NOTES  32u	     /* in one directory; bounds the work of its gate */
@@ -26,7 +24,7 @@
 /* A name that the kernel may keep. */
 struct note {
 	uint64_t serial; /* 0: the slot is free */
-	uint64_t end_ns; /* by kernel_ns(); UINT64_MAX while GIVEN */
+	uint64_t end_ns; /* by mount__kernel_ns(); UINT64_MAX while GIVEN */
 	fs_ino ino;
 	fs_ino parent; /* 0: this mount has removed the name */
 	char *name;    /* owned */
@@ -58,24 +56,6 @@ struct mount_notes {
 
 /* ---- the life of a note ---- */
 
-/* This clock moves with the ticks by which the kernel counts timeouts. */
-static uint64_t kernel_ns(void)
-{
-	struct timespec t;
-
-	(void)clock_gettime(CLOCK_MONOTONIC_COARSE, &t);
-	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
-}
-
-/* The kernel rounds a timeout up to ticks, and keeps the name through the last one. */
-static uint64_t end_of_timeout_ns(void)
-{
-	struct timespec tick;
-
-	(void)clock_getres(CLOCK_MONOTONIC_COARSE, &tick);
-	return kernel_ns() + TIMEOUT_NS + 2 * (uint64_t)tick.tv_nsec;
-}
-
 static pid_t *thread_of(const struct mount *mt, const struct note *n)
 {
 	return &mt->names.threads[n - mt->names.notes->all];
@@ -96,7 +76,7 @@ static void end(struct mount *mt, struct note *n)
 static void start_timeout(struct mount *mt, struct note *n)
 {
 	*thread_of(mt, n) = 0;
-	n->end_ns = end_of_timeout_ns();
+	n->end_ns = mount__timeout_end_ns();
 }
 
 static void finish_move(struct mount *mt, struct note *n)
@@ -146,11 +126,11 @@ static void sweeper_main(void *arg)
 	struct mount_notes *notes = mt->names.notes;
 
 	while (notes->top > 0 && !mt->stopping) {
-		uint64_t pause_ns = notes->waiters > 0 ? POLL_NS : TIMEOUT_NS;
+		uint64_t pause_ns = notes->waiters > 0 ? POLL_NS : MOUNT_KEPT_NS;
 
 		(void)fiber_cond_wait(&notes->hurry, env_mono_ns(loop_env(mt->loop)) + pause_ns);
 		FOR_EACH_NOTE(n, notes) {
-			if (n->serial && kernel_ns() >= n->end_ns)
+			if (n->serial && mount__kernel_ns() >= n->end_ns)
 				end(mt, n);
 			else if (n->serial && !mt->stopping)
 				look_at_threads(mt, n);
@@ -199,7 +179,7 @@ static uint32_t hash_of(fs_ino parent, const char *name)
 static void mark_moved(struct mount_inode *e)
 {
 	if (e)
-		e->settled_s = (uint32_t)(kernel_ns() / NS_PER_S) + MOVED_S + 1;
+		e->settled_s = (uint32_t)(mount__kernel_ns() / NS_PER_S) + MOVED_S + 1;
 }
 
 static bool is_settled(struct mount_notes *notes, struct mount_inode *e, uint32_t hash)
@@ -208,7 +188,7 @@ static bool is_settled(struct mount_notes *notes, struct mount_inode *e, uint32_
 		mark_moved(e);
 	e->name_hash = hash;
 	notes->recent[hash % RECENT] = e->ino;
-	return kernel_ns() / NS_PER_S >= e->settled_s;
+	return mount__kernel_ns() / NS_PER_S >= e->settled_s;
 }
 
 /* The caller's thread, or 0. With hidepid, /proc would make another user's thread seem gone. */
@@ -284,7 +264,7 @@ uint64_t mount__names_timeout_ns(struct mount *mt, const struct fs_attr *a)
 	n->end_ns = UINT64_MAX;
 	n->ticks = 0;
 	*thread_of(mt, n) = thread;
-	return TIMEOUT_NS;
+	return MOUNT_KEPT_NS;
 }
 
 /* ---- the gate ---- */
@@ -315,7 +295,7 @@ static bool look_up_briefly(struct mount *mt, const struct note *n)
 	int err;
 
 	memcpy(name, n->name, strlen(n->name) + 1);
-	env_timer_set(env, &d.timer, env_mono_ns(env) + TIMEOUT_NS);
+	env_timer_set(env, &d.timer, env_mono_ns(env) + MOUNT_KEPT_NS);
 	err = fs_lookup(mt->fs, n->parent, slice_str(name), &a);
 	env_timer_cancel(env, &d.timer);
 	if (d.reached)
@@ -392,7 +372,7 @@ int mount__names_gate(struct mount *mt, const struct fs_attr *a)
 		moves = notes->moves;
 		FOR_EACH_NOTE(n, notes) {
 			if (!err && (n->parent == a->ino || n->old_parent == a->ino) &&
-			    kernel_ns() < n->end_ns)
+			    mount__kernel_ns() < n->end_ns)
 				err = pass_note(mt, n, a);
 		}
 		while (!err && has_other_name(mt, a->ino)) {
@@ -459,7 +439,7 @@ int mount__names_outwait(struct mount *mt)
 		if (!err)
 			*thread = 0;
 	}
-	for (uint64_t end_ns = end_of_timeout_ns(); !err && kernel_ns() < end_ns;)
+	for (uint64_t end_ns = mount__timeout_end_ns(); !err && mount__kernel_ns() < end_ns;)
 		err = fiber_sleep(POLL_NS);
 	return err;
 }

@@ -15,6 +15,8 @@
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
+#define REREADS 4 /* of attributes, each after a wait for a timeout */
+
 static struct mount *mount_of(fuse_req_t req)
 {
 	return fuse_req_userdata(req);
@@ -211,6 +213,10 @@ static void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	uint64_t changes = mount_of(req)->pages.changes;
 	int err = look_up(req, parent, name, &a);
 
+	for (int i = 0; i < REREADS && !err && mount__attrs_before_answer(mount_of(req), &a); i++) {
+		changes = mount_of(req)->pages.changes;
+		err = look_up(req, parent, name, &a);
+	}
 	if (old && (!err || err == ERR_NOT_FOUND) && mount__root_recheck(mount_of(req), &root) != 0)
 		err = ERR_STALE;
 	if (err == ERR_NOT_FOUND && came_through_removed(mount_of(req), parent))
@@ -248,20 +254,29 @@ static int before_read(struct mount *mt, struct fs_file *f)
 	return fs_file_lost_lock(f);
 }
 
-static void op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+/* With a file it is the kernel that asks, before it reads; stat(2) and fstat(2) come without:
+ * blocks are counted for them alone. */
+static int get_attr(fuse_req_t req, fs_ino ino, bool has_file, struct fs_attr *a)
 {
 	struct fs *fs = mount__fs_of(req);
+
+	if (ino == mount_of(req)->top && !mount__view())
+		return mount__root_stat(mount_of(req), a);
+	return has_file || mount__view() ? fs_getattr(fs, ino, a) : fs_stat(fs, ino, a);
+}
+
+static void op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+{
 	uint64_t changes = mount_of(req)->pages.changes;
 	struct fs_attr a;
 	int err;
 
 	mount__names_caller_ran(req);
-	/* With a file it is the kernel that asks, before it reads; stat(2) and fstat(2) come without:
-	 * blocks are counted for them alone. */
-	if (ino == mount_of(req)->top && !mount__view())
-		err = mount__root_stat(mount_of(req), &a);
-	else
-		err = fi || mount__view() ? fs_getattr(fs, ino, &a) : fs_stat(fs, ino, &a);
+	err = get_attr(req, ino, fi != NULL, &a);
+	for (int i = 0; i < REREADS && !err && mount__attrs_before_answer(mount_of(req), &a); i++) {
+		changes = mount_of(req)->pages.changes;
+		err = get_attr(req, ino, fi != NULL, &a);
+	}
 	if (!err && fi && S_ISREG(a.mode))
 		err = before_read(mount_of(req), mount__file_of(fi));
 	if (!err)
@@ -320,10 +335,13 @@ static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_s
 	if (set & FS_SET_SIZE)
 		set &= ~(unsigned)(FS_SET_MODE | FS_KILL_SUID);
 	(void)mount__fs_of(req);
+	mount__attrs_before_change(mount_of(req), ino);
 	if (set & FS_SET_SIZE)
 		err = mount__change_begin(&change, ino);
 	if (!err)
 		err = fs_setattr_by(mount__fs(req), ino, set, &in, w, &out);
+	if (!err)
+		(void)mount__attrs_before_answer(mount_of(req), &out);
 	/* After a success, the kernel cuts its pages itself. */
 	mount__change_end(&change, (struct mount_range){in.size, err ? UINT64_MAX : in.size});
 	if (err == ERR_LOCK_LOST && fi)
@@ -378,10 +396,14 @@ static void op_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, co
 static void op_link(fuse_req_t req, fuse_ino_t ino, fuse_ino_t parent, const char *name)
 {
 	struct fs_attr a;
-	int err = fs_link(mount__fs_of(req), ino, parent, slice_str(name), &a);
+	int err;
 
-	if (!err)
+	mount__attrs_before_change(mount_of(req), ino);
+	err = fs_link(mount__fs_of(req), ino, parent, slice_str(name), &a);
+	if (!err) {
+		(void)mount__attrs_before_answer(mount_of(req), &a);
 		impose(req, &a, false);
+	}
 	reply_entry(req, err, &a);
 }
 

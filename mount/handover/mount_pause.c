@@ -192,7 +192,7 @@ static const char *unfinished(struct mount *mt)
 	if (LIST_FIRST(&mt->queue.sockets) != mt->queue.listener)
 		return "a command is unmounting it";
 	mount__attrs_expire_all(mt);
-	return has_jobs(mt) || mt->attrs.timed ? "the mount is waiting for the kernel" : NULL;
+	return has_jobs(mt) || mt->attrs.running > 0 ? "the mount is waiting for the kernel" : NULL;
 }
 
 /* ERR_BUSY: not yet. A lock wait may end while the file system pauses. */

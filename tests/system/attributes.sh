@@ -14,16 +14,17 @@ race() { # race CHANGER LOOKER
 	"$PROG/attrrace" 2 "$1/${FUNCNAME[1]}" "$2/${FUNCNAME[1]}"
 }
 # $MNT2 changes a directory so often, and looks at it before and after another mount's change. A wanted place is not
-# claimed again soon, so each round has its own directory.
-chmod_elsewhere() { # chmod_elsewhere OWN_CHANGES OTHER_MOUNT
+# claimed again soon, so each round has its own directory. Changed attributes get a timeout only after 130 ms.
+touch_elsewhere() { # touch_elsewhere OWN_CHANGES OTHER_MOUNT
 	mkdir "$MNT/${FUNCNAME[1]}"{1..30}
 	perl -e 'my ($own, $other, $looker, $prefix) = @ARGV;
 		for my $name (map "$prefix$_", 1 .. 30) {
 			chdir "$looker/$name" or die;
-			chmod 0700 + $_, "." or die for 1 .. $own;
-			stat "." for 1, 2;
-			chmod 0750, "$other/$name" or die;
-			((stat ".")[2] & 0777) == 0750 or die "$name has a stale mode";
+			symlink "x", $_ or die for 1 .. $own;
+			stat "." and select undef, undef, undef, 0.02 for 1 .. $own;
+			stat "." for 1 .. 3;
+			utime 1, 1, "$other/$name" or die;
+			(stat ".")[9] == 1 or die "$name has a stale mtime";
 		}' "$@" "$MNT2" "${FUNCNAME[1]}"
 }
 each_fsync_is_a_batch() { # each_fsync_is_a_batch PATH
@@ -52,11 +53,11 @@ test_a_walk_needs_no_getattr() { # a default mount gets four for this path
 test_changes_of_a_default_mount() { race "$MNT" "$MNT2"; }
 test_own_changes() { race "$MNT2" "$MNT2"; }
 test_changes_right_after_a_release() {
-	chmod_elsewhere 8 "$MNT"
+	touch_elsewhere 8 "$MNT"
 	[ "$(mount_figure "$MNT2" claims_wanted)" -gt 0 ]
 }
 test_changes_under_claims_of_another_mount() {
-	chmod_elsewhere 0 "$MNT3"
+	touch_elsewhere 0 "$MNT3"
 	[ "$(mount_figure "$MNT3" claims_wanted)" -gt 0 ]
 }
 test_a_mapping_right_after_a_release() { "$PROG/coherence" mapping_after_own_writes "$MNT2" "$MNT"; }

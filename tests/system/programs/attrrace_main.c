@@ -2,25 +2,33 @@
  * which may be on another mount. The looks use O_PATH descriptors, so no LOOKUP refreshes what the
  * kernel keeps. A second thread keeps GETATTRs in flight, whose answers a change can overtake.
  *
- * Exit 1, with a line, if fstat differs from a look that forces the kernel to ask. */
+ * In the first round, each change waits until the kernel keeps the attributes.
+ *
+ * Exit 1, with a line, if fstat differs from a look that forces the kernel to ask. Also if the kernel
+ * takes new attributes with a timeout or during one, because a parallel fstat could get the old. */
 #include <err.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
 #include <time.h>
 #include <unistd.h>
 
 #define MUST(call) must((int)(call), #call)
-#define STEP(call) (MUST(call), compare(#call))
+#define STEP(call) (prepare(), MUST(call), compare(#call))
 
-enum { INODES = 3 };
+enum { INODES = 3, TIMEOUT_MS = 20, SETTLE_MS = 90, PATIENCE_MS = 60000 };
 static const char *const names[INODES] = {".", "file", "dir"};
 static int looks[INODES];
 static unsigned long changes;
+static bool patient;
+static double start_ms;		    /* of this step; timeouts ran then, if it is patient */
+static struct statx before[INODES]; /* what the kernel had then */
 
 static int must(int result, const char *call)
 {
@@ -39,6 +47,82 @@ static void look(int fd, int how, char text[256])
 		 s.stx_ctime.tv_nsec);
 }
 
+static double now_ms(void)
+{
+	struct timespec t;
+
+	MUST(clock_gettime(CLOCK_MONOTONIC_COARSE, &t)); /* as timeouts count */
+	return (double)t.tv_sec * 1e3 + (double)t.tv_nsec / 1e6;
+}
+
+static struct statx in_kernel(int fd)
+{
+	struct statx s;
+
+	MUST(statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_BASIC_STATS, &s));
+	return s;
+}
+
+/* A thread that asks the mount gives up its CPU. */
+static bool is_kept(int fd)
+{
+	struct rusage from, to;
+	struct stat s;
+
+	MUST(getrusage(RUSAGE_THREAD, &from));
+	for (int i = 0; i < 100; i++) {
+		MUST(fstat(fd, &s));
+		MUST(getrusage(RUSAGE_THREAD, &to));
+		if (to.ru_nvcsw != from.ru_nvcsw || to.ru_nivcsw != from.ru_nivcsw)
+			return false;
+	}
+	return true;
+}
+
+static bool has_holes(const struct statx *s)
+{
+	return S_ISREG(s->stx_mode) && s->stx_size > 1;
+}
+
+static bool all_are_kept(void)
+{
+	bool all = true;
+	struct stat s;
+
+	start_ms = now_ms();
+	for (int i = 0; i < INODES; i++) {
+		MUST(fstatat(looks[0], names[i], &s, 0));
+		before[i] = in_kernel(looks[i]);
+		all = all && (has_holes(&before[i]) || is_kept(looks[i]));
+	}
+	return all;
+}
+
+static void prepare(void)
+{
+	double end_ms = now_ms() + PATIENCE_MS;
+
+	while (patient && !all_are_kept()) {
+		if (now_ms() > end_ms)
+			errx(1, "the kernel keeps no attributes after %lu changes", changes);
+	}
+}
+
+/* The kernel itself changes size, links and ctime. */
+static void check_timeouts(int i, const char *call)
+{
+	struct statx s = in_kernel(looks[i]);
+
+	if (has_holes(&before[i]) ||
+	    (s.stx_mode == before[i].stx_mode && s.stx_uid == before[i].stx_uid &&
+	     s.stx_mtime.tv_nsec == before[i].stx_mtime.tv_nsec))
+		return;
+	if (now_ms() < start_ms + TIMEOUT_MS)
+		errx(1, "after %s, \"%s\" got new attributes during a timeout", call, names[i]);
+	if (is_kept(looks[i]) && now_ms() < start_ms + SETTLE_MS)
+		errx(1, "after %s, \"%s\" got a timeout at once", call, names[i]);
+}
+
 static void compare(const char *call)
 {
 	char kept[INODES][256], asked[256];
@@ -50,6 +134,8 @@ static void compare(const char *call)
 		if (strcmp(kept[i], asked) != 0)
 			errx(1, "stale after %s: \"%s\" has %s, not %s", call, names[i], kept[i],
 			     asked);
+		if (patient)
+			check_timeouts(i, call);
 	}
 	changes++;
 }
@@ -79,7 +165,7 @@ static void change_all(unsigned round)
 	STEP(link("file", "dir/link"));
 	STEP(rename("dir/link", "link"));
 	STEP(rename("dir/sub", "sub"));
-	STEP(chown("dir", round, 0));
+	STEP(chown("dir", round + 1, 0));
 	STEP(unlink("link"));
 	STEP(rmdir("sub"));
 	STEP(setxattr("file", "user.round", &round, sizeof(round), 0));
@@ -96,7 +182,6 @@ int main(int argc, char **argv)
 
 	if (argc != 4)
 		errx(2, "usage: attrrace SECONDS DIR SAME_DIR");
-	end = time(NULL) + atoi(argv[1]);
 	other = MUST(open(argv[3], O_PATH | O_CLOEXEC));
 	MUST(chdir(argv[2]));
 	MUST(write_at(0, O_CREAT));
@@ -105,7 +190,11 @@ int main(int argc, char **argv)
 		looks[i] = MUST(openat(other, names[i], O_PATH | O_CLOEXEC));
 	if (pthread_create(&thread, NULL, keep_asking, NULL) != 0)
 		errx(2, "cannot start a thread");
-	for (unsigned round = 0; time(NULL) <= end; round++)
+	patient = true;
+	change_all(0);
+	patient = false;
+	end = time(NULL) + atoi(argv[1]);
+	for (unsigned round = 1; time(NULL) <= end; round++)
 		change_all(round);
 	printf("%lu changes\n", changes);
 	return 0;

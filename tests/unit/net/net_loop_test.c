@@ -259,13 +259,16 @@ static void a_turn_can_take_itself_and_the_next_one_off(void)
 
 static void sleeper(void *arg)
 {
+	uint64_t start_ns = env_mono_ns(loop_env(fix.loop));
+
 	CHECK_OK(fiber_sleep(*(uint64_t *)arg));
+	CHECK_TRUE(env_mono_ns(loop_env(fix.loop)) >= start_ns + *(uint64_t *)arg);
 	note((char)('0' + *(uint64_t *)arg / NS_PER_MS));
 }
 
 static void fibers_sleep_by_the_loops_timers(void)
 {
-	uint64_t ns[3] = {3 * NS_PER_MS, 1 * NS_PER_MS, 2 * NS_PER_MS};
+	uint64_t ns[3] = {1 * NS_PER_MS, 2 * NS_PER_MS, 3 * NS_PER_MS}; /* no stall can reorder these */
 
 	for (unsigned i = 0; i < 3; i++)
 		net_fix_start(sleeper, &ns[i]);

@@ -205,6 +205,8 @@ void kv_replica_diverged(struct kv_replica *r, const char *why, const struct kv_
 
 /* KV_SOUND also for a replica that takes part in nothing: no repair helps that one. */
 enum kv_damage kv_replica_damage(const struct kv_replica *r, const char **why);
+/* A peer has sound data that does not fit here. For a while, reads of the damage are left to it. */
+void kv_replica_copy_offered(struct kv_replica *r, uint64_t now_ns);
 
 /* Between restore and start: the log does not continue the state, or there is no usable state. */
 bool kv_replica_is_lost(const struct kv_replica *r);

@@ -15,6 +15,8 @@
 #include "base/u64.h"
 #include "kv/replica/replica_internal.h"
 
+#define OFFER_NS (3 * NS_PER_S) /* a node without room asks for a copy every second */
+
 static void step(struct kv_replica *r, struct paxos_event ev, const struct kv_time *t)
 {
 	struct paxos_update up;
@@ -49,6 +51,11 @@ void kv_replica_diverged(struct kv_replica *r, const char *why, const struct kv_
 	stop(r, KV_DIVERGED, why, t);
 }
 
+void kv_replica_copy_offered(struct kv_replica *r, uint64_t now_ns)
+{
+	r->offered_until_ns = now_ns + OFFER_NS;
+}
+
 /* A caller asks the other replicas first. If it comes back with the same read, none could answer. */
 static void end_repeated_read(struct kv_replica *r, const struct kv_job *job)
 {
@@ -74,7 +81,7 @@ void kv__damage_met(struct kv_replica *r, const struct kv_job *job, const struct
 		kv_replica_refuse(r, ERR_NOSPACE, "the node stops, and its disk is full");
 		return;
 	}
-	if (job->kind == KV_JOB_READ)
+	if (job->kind == KV_JOB_READ && t->mono_ns >= r->offered_until_ns)
 		end_repeated_read(r, job);
 	snprintf(why, sizeof(why), "engine: %s", err_text(job->err ? job->err : ERR_CORRUPT));
 	stop(r, KV_UNREADABLE, why, t);

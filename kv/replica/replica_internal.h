@@ -152,6 +152,7 @@ struct kv_replica {
 	enum kv_damage damage;
 	bool stuck; /* as in struct kv_job */
 	uint32_t bad_reads[BAD_READS_MAX], bad_read_count; /* CRCs of the last that met damage */
+	uint64_t offered_until_ns; /* until then, a peer is known to have sound data */
 
 	uint64_t read_calls, write_calls, watch_calls; /* while leading */
 

@@ -79,6 +79,8 @@ static bool has_room(struct node_group *g, size_t bytes)
 
 	if (!fits && !g->repair.no_room)
 		log_error("group=%u: too little free space to replace a damaged value", g->id);
+	if (!fits)
+		kv_replica_copy_offered(g->replica, env_mono_ns(g->node->env));
 	g->repair.no_room |= !fits;
 	return fits;
 }

@@ -221,6 +221,8 @@ void kv__repair_fetched(struct node_group *g, uint64_t slot, int err)
 		x->pause_ns = u64_min(2 * x->pause_ns + LOOK_NS, PAUSE_NS_MAX);
 	if (err == ERR_NOSPACE && !x->no_room)
 		log_error("group=%u: too little free space to repair this replica", g->id);
+	if (err == ERR_NOSPACE)
+		kv_replica_copy_offered(g->replica, t.mono_ns);
 	x->no_room |= err == ERR_NOSPACE;
 	x->next_ns = t.mono_ns + (x->copying ? x->pause_ns : x->no_room ? NS_PER_S : LOOK_NS);
 	x->copying = false;

@@ -30,10 +30,12 @@ static void advance(struct copy *c, uint64_t n)
 	c->done += n;
 }
 
-/* *hole: how many bytes from here on are in no block, of those that are wanted and there are. */
+/* *hole: how many bytes from here on are in no block, of those that are wanted and there are.
+ * 0 if that is less than a block. */
 static int hole_here(struct copy *c, uint64_t *hole)
 {
 	struct fs *fs = c->from->fs;
+	struct fs_inode was;
 	uint64_t end, data;
 	int err = fs__inode_get(fs, c->from->node->ino, &c->rec);
 
@@ -46,8 +48,14 @@ static int hole_here(struct copy *c, uint64_t *hole)
 		return err;
 	if (err || data > end)
 		data = end;
-	*hole = data - c->offset;
-	return 0;
+	if (data - c->offset < BLOCK_SIZE)
+		return 0;
+	/* After a truncation, the seek finds no data where the file never had zeros. */
+	was = c->rec;
+	err = fs__inode_get(fs, c->from->node->ino, &c->rec);
+	if (!err && c->rec.data_id == was.data_id && c->rec.cut_version == was.cut_version)
+		*hole = data - c->offset;
+	return err;
 }
 
 static int copy_hole(struct copy *c, uint64_t n)
@@ -92,7 +100,7 @@ static int copy_all(struct copy *c)
 		err = hole_here(c, &hole);
 		if (!err)
 			err = fs_file_lost_lock(c->from);
-		if (!err && hole >= BLOCK_SIZE)
+		if (!err && hole > 0)
 			err = copy_hole(c, hole);
 		else if (!err)
 			err = copy_data(c, &end);

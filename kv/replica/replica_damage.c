@@ -15,7 +15,10 @@
 #include "base/u64.h"
 #include "kv/replica/replica_internal.h"
 
-#define OFFER_NS (3 * NS_PER_S) /* a node without room asks for a copy every second */
+#define OFFER_NS    (3 * NS_PER_S)  /* a node without room asks for a copy every second */
+#define PATIENCE_NS (5 * NS_PER_S)  /* for a sound peer to take the lead */
+#define RETRY_NS    NS_PER_S	    /* meanwhile, between tries: each costs an election */
+#define FORGET_NS   (30 * NS_PER_S) /* without a read of damage: a sound peer may be back */
 
 static void step(struct kv_replica *r, struct paxos_event ev, const struct kv_time *t)
 {
@@ -53,21 +56,37 @@ void kv_replica_diverged(struct kv_replica *r, const char *why, const struct kv_
 
 void kv_replica_copy_offered(struct kv_replica *r, uint64_t now_ns)
 {
-	r->offered_until_ns = now_ns + OFFER_NS;
+	r->patient_until_ns = u64_max(r->patient_until_ns, now_ns + OFFER_NS);
 }
 
-/* A caller asks the other replicas first. If it comes back with the same read, none could answer. */
-static void end_repeated_read(struct kv_replica *r, const struct kv_job *job)
+static bool is_bad_read(const struct kv_replica *r, uint32_t crc)
+{
+	for (uint32_t i = 0; i < r->bad_read_count && i < BAD_READS_MAX; i++)
+		if (r->bad_reads[i] == crc)
+			return true;
+	return false;
+}
+
+bool kv__damage_defers(const struct kv_replica *r, struct slice part, uint64_t now_ns)
+{
+	return r->damage && r->leading && now_ns < r->patient_until_ns &&
+	       now_ns < r->bad_read_ns + RETRY_NS && is_bad_read(r, crc32c(0, part.p, part.len));
+}
+
+/* A caller asks the other replicas first. If it keeps coming back with a read, none can answer. */
+static void end_repeated_read(struct kv_replica *r, const struct kv_job *job, uint64_t now_ns)
 {
 	uint32_t crc = crc32c(0, job->bytes.data, job->bytes.len);
+	struct paxos_status s;
 
-	for (uint32_t i = 0; i < r->bad_read_count && i < BAD_READS_MAX; i++) {
-		if (r->bad_reads[i] == crc) {
-			kv__read_fail_one(r, job->token, ERR_CORRUPT);
-			return;
-		}
-	}
-	r->bad_reads[r->bad_read_count++ % BAD_READS_MAX] = crc;
+	paxos_status(r->paxos, now_ns, &s);
+	if (s.member_count > 1 && (!r->bad_read_count || now_ns >= r->bad_read_ns + FORGET_NS))
+		r->patient_until_ns = now_ns + PATIENCE_NS;
+	if (!is_bad_read(r, crc))
+		r->bad_reads[r->bad_read_count++ % BAD_READS_MAX] = crc;
+	else if (r->bad_read_ns >= r->patient_until_ns) /* the peers have had a last turn since */
+		kv__read_fail_one(r, job->token, ERR_CORRUPT);
+	r->bad_read_ns = now_ns;
 }
 
 void kv__damage_met(struct kv_replica *r, const struct kv_job *job, const struct kv_time *t)
@@ -81,8 +100,8 @@ void kv__damage_met(struct kv_replica *r, const struct kv_job *job, const struct
 		kv_replica_refuse(r, ERR_NOSPACE, "the node stops, and its disk is full");
 		return;
 	}
-	if (job->kind == KV_JOB_READ && t->mono_ns >= r->offered_until_ns)
-		end_repeated_read(r, job);
+	if (job->kind == KV_JOB_READ)
+		end_repeated_read(r, job, t->mono_ns);
 	snprintf(why, sizeof(why), "engine: %s", err_text(job->err ? job->err : ERR_CORRUPT));
 	stop(r, KV_UNREADABLE, why, t);
 }

@@ -152,7 +152,8 @@ struct kv_replica {
 	enum kv_damage damage;
 	bool stuck; /* as in struct kv_job */
 	uint32_t bad_reads[BAD_READS_MAX], bad_read_count; /* CRCs of the last that met damage */
-	uint64_t offered_until_ns; /* until then, a peer is known to have sound data */
+	uint64_t patient_until_ns; /* until then, such reads are left to the peers */
+	uint64_t bad_read_ns;	   /* when the last of them ran */
 
 	uint64_t read_calls, write_calls, watch_calls; /* while leading */
 
@@ -180,6 +181,8 @@ void kv__stop_serving(struct kv_replica *r, int code);
 /* ---- replica_damage.c ---- */
 void kv__damage_restore(struct kv_replica *r, const struct wal_record *rec);
 void kv__damage_met(struct kv_replica *r, const struct kv_job *job, const struct kv_time *t);
+/* Has this read just met damage, so that its caller should try again later? */
+bool kv__damage_defers(const struct kv_replica *r, struct slice part, uint64_t now_ns);
 
 /* ---- replica_exec.c ---- */
 /* @leased: what came before it; NULL: nothing */

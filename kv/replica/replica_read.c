@@ -100,8 +100,10 @@ void kv__read_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 		   struct slice wishes, const struct kv_time *t)
 {
 	struct read *q;
-	int err = read_new(r, r->leading, part, part.len + wishes.len, &q);
+	int err = ERR_BUSY;
 
+	if (!kv__damage_defers(r, part, t->mono_ns))
+		err = read_new(r, r->leading, part, part.len + wishes.len, &q);
 	if (err) {
 		kv__reply(r, c, err, (struct slice){0});
 		return;

@@ -214,6 +214,35 @@ static void the_only_replica_serves_what_it_can_read(void)
 	}
 }
 
+/* Resumes the first leader if it has stopped, and reads its damaged record. */
+static int read_anew(void)
+{
+	(void)kv_replica_resume(replica(sound), now());
+	CHECK_U64_EQ(krf_elect(&f), sound);
+	return answer(krf_get(&f, sound, "a"));
+}
+
+static void a_read_fails_only_after_the_peers_had_time(void)
+{
+	damage_record(sound);
+	for (uint32_t id = 1; id <= 3; id++)
+		kv_replica_damaged(replica(id), "test", now());
+	for (int round = 0; round < 2; round++) {
+		uint64_t start_ns = f.now_ns;
+		int err = 0, stops = 0;
+
+		while (err != ERR_CORRUPT && f.now_ns < start_ns + 10 * NS_PER_S) {
+			err = read_anew();
+			stops += err != ERR_BUSY;
+		}
+		CHECK_TRUE(stops <= 7);
+		CHECK_ERR(err, ERR_CORRUPT);
+		CHECK_TRUE(f.now_ns >= start_ns + 5 * NS_PER_S);
+		CHECK_ERR(read_anew(), ERR_CORRUPT);
+		krf_pass(&f, 30 * NS_PER_S);
+	}
+}
+
 #define T1(fn) CHECK_TEST_WITH(one, teardown, fn)
 #define T3(fn) CHECK_TEST_WITH(three, teardown, fn)
 
@@ -224,6 +253,7 @@ static const struct check_test tests[] = {
 	T3(a_replica_that_fails_in_an_entry_is_repaired),
 	T3(a_mended_replica_replays_its_abandoned_batch),
 	T3(a_repair_drops_entries_that_were_never_chosen),
+	T3(a_read_fails_only_after_the_peers_had_time),
 	T1(the_only_replica_serves_what_it_can_read),
 };
 

@@ -366,9 +366,10 @@ static void commit_most_of(uint64_t writable)
 
 static void fill_from_inside(void)
 {
-	uint64_t promised = df();
+	uint64_t promised = df(), freed;
+	bool was_mirrored = is_mirrored(); /* if not, a group may get more copies after the deletes */
 
-	if (is_mirrored() && promised > 2 * segment() && sim_chance(300000))
+	if (was_mirrored && promised > 2 * segment() && sim_chance(300000))
 		commit_most_of(promised);
 	fill();
 	filler.large_ppm = 0; /* a commit that failed in the end may have kept other writers out */
@@ -381,7 +382,9 @@ static void fill_from_inside(void)
 		delete_under_a_snapshot();
 	must(delete_some(1000000), "a delete on a full store");
 	must_write("a write after all was deleted");
-	must_be_near(df(), promised, "df after all was deleted");
+	freed = df();
+	if (was_mirrored)
+		must_be_near(freed, promised, "df after all was deleted");
 }
 
 /* A group may still list a node whose disk an operator has lost. */

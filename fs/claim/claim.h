@@ -100,7 +100,6 @@ struct fs_claims {
 	LIST_HEAD(, claim_place) all;			  /* with a claim */
 	struct fiber_group fibers;
 	uint64_t stamp, stamp_ns; /* the store's clock as estimated last, and when */
-	bool stamp_leads;
 	uint64_t burst_end_ns;
 	uint32_t blind_left; /* of limits.sync_patches */
 	bool patches_blindly; /* the transaction that the overlay evaluates now */

@@ -26,8 +26,10 @@ struct claim_place *claim__place(struct fs_claims *c, uint16_t place)
 uint64_t claim__clock(struct fs_claims *c)
 {
 	uint64_t now = claim__now(c);
+	uint64_t gap = u64_min(now - c->stamp_ns, GAP_NS_MAX);
+	bool leads = c->stamp + gap > env_wall_ns(c->fs->b.env) + NS_PER_S;
 
-	c->stamp += u64_min(now - c->stamp_ns, GAP_NS_MAX) / (c->stamp_leads ? 2 : 1);
+	c->stamp += gap / (leads ? 2 : 1);
 	c->stamp_ns = now;
 	return c->stamp + 1;
 }
@@ -52,7 +54,6 @@ void claim__saw_stamp(struct fs_claims *c, uint64_t stamp)
 		note_leap(c, stamp - c->stamp);
 	c->stamp = stamp;
 	c->stamp_ns = claim__now(c);
-	c->stamp_leads = stamp > env_wall_ns(c->fs->b.env) + NS_PER_S;
 }
 
 /* ---- one claim ---- */

@@ -497,6 +497,23 @@ CLAIM_CASE(times_follow_an_outage_but_no_jump_of_the_clock)
 	CHECK_TRUE(mtime_now() > before + hour); /* the store has confirmed that hour */
 }
 
+static uint64_t corrected_wall_ns(struct env *env)
+{
+	return env_mono_ns(env) - 100 * NS_PER_S;
+}
+
+CLAIM_CASE(times_slow_down_once_the_own_clock_is_set_back)
+{
+	uint64_t before = mtime_now();
+
+	m->x->env.wall_ns = corrected_wall_ns;
+	fsx_claiming.hold_batches = true;
+	pass(8 * NS_PER_S);
+	CHECK_TRUE(mtime_now() < before + 5 * NS_PER_S);
+	fsx_claiming.hold_batches = false;
+	CHECK_OK(fs_drain(c->fs));
+}
+
 CLAIM_CASE(a_claim_ends_when_another_group_leaps_ahead)
 {
 	for (unsigned i = 0; i < 2; i++) {
@@ -735,6 +752,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(claims_that_do_not_pay_are_rare),
 	CHECK_TEST(real_time_catches_up_with_a_clock_that_was_ahead),
 	CHECK_TEST(times_follow_an_outage_but_no_jump_of_the_clock),
+	CHECK_TEST(times_slow_down_once_the_own_clock_is_set_back),
 	CHECK_TEST(a_claim_ends_when_another_group_leaps_ahead),
 	CHECK_TEST(changes_write_through_while_their_group_is_far_behind),
 	CHECK_TEST(a_canceled_watch_ends_with_its_time),

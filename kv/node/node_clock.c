@@ -88,7 +88,7 @@ static void start_over_after_gap(struct kv_node *n, uint64_t now_ns)
 		return;
 	if (c->ticked_ns && c->stamped_ns)
 		c->stamped_ns -= (int64_t)(now_ns - c->ticked_ns);
-	c->ticked_ns = c->latest.mono_ns = c->floor_max.mono_ns = now_ns;
+	c->ticked_ns = c->latest.mono_ns = c->floor_max_ns = now_ns;
 	c->unsure_until_ns = now_ns + UNSURE_NS;
 	for (uint32_t i = 0; i < n->group_count; i++)
 		n->list[i]->clock.mono_ns = now_ns;
@@ -174,12 +174,13 @@ static uint64_t ahead_ns(const struct node_clock *c, const struct kv_time *t)
 
 /* The limit does not follow the stamps, or mounts could push the clock on in steps. But the store
  * may have got ahead without this node, so a leader, whose stamps are current, makes one exception.
- */
+ * The limit runs at full speed, like a mount that cannot tell that the store is ahead. */
 static uint64_t advance_floor_max(struct node_clock *c, bool leads, const struct kv_time *t)
 {
 	uint64_t ahead = ahead_ns(c, t), least = trusted_ns(c, t) + KV_CLOCK_FAR_NS;
 	uint64_t most = half_clock_read(&c->latest, t->mono_ns) + KV_CLOCK_FAR_NS;
-	uint64_t max = u64_min(half_clock_read(&c->floor_max, t->mono_ns), most);
+	uint64_t now = u64_max(t->mono_ns, c->floor_max_ns);
+	uint64_t max = u64_min(c->floor_max + (now - c->floor_max_ns), most);
 
 	if (leads && !c->margin_given && (!c->has_led || ahead > PUSHED_NS)) {
 		c->has_led = c->margin_given = true;
@@ -187,8 +188,9 @@ static uint64_t advance_floor_max(struct node_clock *c, bool leads, const struct
 	}
 	if (ahead == 0)
 		c->margin_given = false;
-	c->floor_max = (struct half_clock){u64_max(max, least), t->mono_ns};
-	return c->floor_max.seen_ns;
+	c->floor_max = u64_max(max, least);
+	c->floor_max_ns = now;
+	return c->floor_max;
 }
 
 struct kv_clock kv__clock_read(void *ctx, struct kv_replica *r, uint32_t members,

@@ -28,7 +28,8 @@ struct node_clock {
 	int64_t low_ns, high_ns;  /* a majority has reached its own offset, clamped to these */
 	bool overruled;		  /* as logged last */
 	struct half_clock latest; /* of all its groups */
-	struct half_clock floor_max; /* for mounts */
+	uint64_t floor_max;	     /* for mounts */
+	uint64_t floor_max_ns;	     /* when it was set, by the monotonic clock */
 	bool has_led;		     /* since its start */
 	bool margin_given;	     /* since the store got far ahead, or leapt on */
 	bool minority;		     /* it knows the clocks of fewer than half of all nodes */

@@ -170,6 +170,8 @@ static void peer_close(void *ctx, struct net_conn *c, int err)
 	}
 	if (!p->is_older)
 		logger_write_limited(&limit, 10, LOG_WARN_, "node %u is down: %s", p->id, err_text(err));
+	if (p->node->membership.steward)
+		kv_steward_disconnected(p->node->membership.steward, p->id);
 	tell_replicas(p, false);
 }
 

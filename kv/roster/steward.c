@@ -64,8 +64,15 @@ void kv_steward_report(struct kv_steward *s, struct kv_report *r, uint64_t now_n
 	kv_report_release(&n->report);
 	n->report = *r;
 	n->heard_ns = now_ns;
+	n->disconnected = false;
 	*r = (struct kv_report){0};
 	note_progress(n, s->cfg.roster, now_ns);
+}
+
+void kv_steward_disconnected(struct kv_steward *s, uint32_t node)
+{
+	CHECK(node < NODES_MAX);
+	s->nodes[node].disconnected = true;
 }
 
 uint64_t steward__silence(const struct kv_steward *s, uint32_t node)
@@ -168,7 +175,8 @@ static bool founders_answer(const struct kv_steward *s, const struct kv_roster *
 		const struct kv_members *founders = &next->groups[group].founders;
 
 		for (uint32_t i = 0; i < founders->count; i++)
-			if (steward__silence(s, founders->ids[i]) > KV_POLL_NS + KV_POLL_NS / 4)
+			if (s->nodes[founders->ids[i]].disconnected ||
+			    steward__silence(s, founders->ids[i]) > KV_POLL_NS + KV_POLL_NS / 4)
 				return false;
 	}
 	return true;

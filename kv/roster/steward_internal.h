@@ -11,6 +11,7 @@ struct steward_node {
 	uint64_t heard_ns;	 /* of it; before the first, when the steward met the node */
 	uint64_t polled_ns;
 	uint64_t copied, copied_ns; /* of all its snapshots; when that changed, or it needed none */
+	bool disconnected; /* since its last report */
 	bool passed_over; /* by `upgrade --finish --without` */
 };
 

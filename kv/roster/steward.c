@@ -173,11 +173,15 @@ static bool founders_answer(const struct kv_steward *s, const struct kv_roster *
 {
 	for (uint32_t group = s->cfg.roster->group_count; group < next->group_count; group++) {
 		const struct kv_members *founders = &next->groups[group].founders;
+		uint32_t connected = 0;
 
-		for (uint32_t i = 0; i < founders->count; i++)
-			if (s->nodes[founders->ids[i]].disconnected ||
-			    steward__silence(s, founders->ids[i]) > KV_POLL_NS + KV_POLL_NS / 4)
+		for (uint32_t i = 0; i < founders->count; i++) {
+			if (steward__silence(s, founders->ids[i]) > KV_POLL_NS + KV_POLL_NS / 4)
 				return false;
+			connected += !s->nodes[founders->ids[i]].disconnected;
+		}
+		if (connected <= founders->count / 2)
+			return false;
 	}
 	return true;
 }

@@ -43,7 +43,7 @@ void kv_steward_free(struct kv_steward *s); /* takes NULL */
 
 /* Takes the contents of @r. */
 void kv_steward_report(struct kv_steward *s, struct kv_report *r, uint64_t now_ns);
-/* The node founds no group until it reports again. */
+/* Until it reports again, the node does not count for the majority of a new group. */
 void kv_steward_disconnected(struct kv_steward *s, uint32_t node);
 uint64_t kv_steward_tick(struct kv_steward *s, uint64_t now_ns); /* returns when to tick again */
 

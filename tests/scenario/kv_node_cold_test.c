@@ -90,12 +90,19 @@ static bool all_are_held_or_ended(struct kvf *k, void *unused)
 	return disk->held == readers.count;
 }
 
-/* The first cold read shows the node that its disk is slow. */
-static void begin_cold_reads(void)
+static bool leader_has_read(struct kvf *k, void *unused)
 {
-	leader = kvf_leader(&f, 1);
+	(void)unused;
+	leader = kvf_leader(k, 1);
 	disk->blobs = true;
 	get(&got[READERS]);
+	return got[READERS] == 'a';
+}
+
+/* The first cold read shows the node that its disk is slow. An election can make that read fail. */
+static void begin_cold_reads(void)
+{
+	CHECK_TRUE(kvf_wait(&f, leader_has_read, NULL));
 	disk->in_line = 0;
 	disk->holds = true;
 	for (unsigned i = 0; i < READERS; i++)

@@ -367,7 +367,7 @@ static void commit_most_of(uint64_t writable)
 static void fill_from_inside(void)
 {
 	uint64_t promised = df(), freed;
-	bool was_mirrored = is_mirrored(); /* if not, a group may get more copies after the deletes */
+	bool was_mirrored = is_mirrored(); /* if not, a group may get more copies later */
 
 	if (was_mirrored && promised > 2 * segment() && sim_chance(300000))
 		commit_most_of(promised);
@@ -375,7 +375,8 @@ static void fill_from_inside(void)
 	filler.large_ppm = 0; /* a commit that failed in the end may have kept other writers out */
 	(void)fiber_sleep(2 * NS_PER_S);
 	(void)write_until_full(NULL, 0);
-	must_be_near(filler.written, promised, "the store took other than df said");
+	if (was_mirrored)
+		must_be_near(filler.written, promised, "the store took other than df said");
 	must_be_near(df(), 0, "df of a full store");
 	must(check_all(), "a read on a full store");
 	if (sim_chance(400000))

@@ -7,6 +7,8 @@
 
 #define BUSY_NS (40 * NS_PER_MS) /* between polls of nodes that take part in a change */
 
+#define PIN_DELAY_NS (5 * NS_PER_S)
+
 _Static_assert(KV_SILENT_NS > 3 * KV_POLL_NS, "two lost polls make no node silent");
 
 struct kv_steward *kv_steward_new(const struct kv_steward_config *cfg, uint64_t now_ns)
@@ -15,6 +17,7 @@ struct kv_steward *kv_steward_new(const struct kv_steward_config *cfg, uint64_t 
 
 	s->cfg = *cfg;
 	s->now_ns = now_ns;
+	s->pin_after_ns = now_ns + PIN_DELAY_NS;
 	return s;
 }
 
@@ -82,6 +85,16 @@ uint64_t steward__silence(const struct kv_steward *s, uint32_t node)
 	return s->now_ns > heard ? s->now_ns - heard : 0;
 }
 
+/* If the pinned leader of group 0 stalls, it hands the group back, and the new steward knows of no
+ * failed attempt. So each steward waits a while, and until that node has applied the reign's start. */
+static bool pin_waits(const struct kv_steward *s)
+{
+	const struct kv_group_report *pinned =
+		kv_survey_replica(&s->survey, s->cfg.roster->groups[0].leader, 0);
+
+	return s->now_ns < s->pin_after_ns || !pinned || pinned->applied < s->cfg.commit;
+}
+
 static void survey(struct kv_steward *s, uint64_t now_ns)
 {
 	const struct kv_roster *r = s->cfg.roster;
@@ -103,6 +116,7 @@ static void survey(struct kv_steward *s, uint64_t now_ns)
 		s->survey.rests[i] = now_ns < s->groups[i].rest_until_ns;
 		s->survey.shunned[i] = now_ns < s->groups[i].shun_until_ns;
 	}
+	s->survey.pin_waits = pin_waits(s);
 }
 
 bool steward__has_overview(const struct kv_steward *s)
@@ -401,6 +415,8 @@ int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t no
 		steward__renew_holds(s, q);
 	if (!err && q->op == KV_STEER_LEAD)
 		s->groups[q->group].rest_until_ns = s->groups[q->group].rest_ns = 0;
+	if (!err && q->op == KV_STEER_LEAD && q->group == 0)
+		s->pin_after_ns = 0;
 	kv_roster_release(&next);
 	return err;
 }

@@ -29,6 +29,7 @@ struct kv_steward_io { /* only poll may call the steward: kv_steward_report */
 
 struct kv_steward_config {
 	const struct kv_roster *roster; /* borrowed; always the latest */
+	uint64_t commit;		/* of group 0, when this leader began to serve */
 	uint64_t dead_after_ns;
 	bool has_owner; /* its node has one, so the store is local at least */
 	uint32_t owner;

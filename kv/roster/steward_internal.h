@@ -32,6 +32,7 @@ struct kv_steward {
 	uint64_t asking_ns;	/* when that operator began to ask */
 	uint32_t handing;	/* the group whose hand-over is awaited, */
 	uint64_t handing_until_ns; /* or 0 */
+	uint64_t pin_after_ns;	   /* from then on, group 0 may go to its pinned leader */
 	struct kv_survey survey;
 	struct steward_node nodes[NODES_MAX];
 	struct steward_group groups[GROUPS_MAX];

@@ -153,12 +153,12 @@ static struct kv_steward *steward(struct kv_node *n)
 						.propose = io_propose,
 						.mark = io_mark,
 						.note = io_note};
-	const struct kv_steward_config cfg = {.roster = &n->roster,
-					      .dead_after_ns = n->cfg.dead_after_ns,
-					      .has_owner = n->gate.owner != KV_NO_UID,
-					      .owner = n->gate.owner,
-					      .io = &io,
-					      .ctx = n};
+	struct kv_steward_config cfg = {.roster = &n->roster,
+					.dead_after_ns = n->cfg.dead_after_ns,
+					.has_owner = n->gate.owner != KV_NO_UID,
+					.owner = n->gate.owner,
+					.io = &io,
+					.ctx = n};
 	const struct kv_replica *meta = n->list[0]->replica;
 	struct paxos_status s;
 	paxos_ballot reign;
@@ -166,6 +166,7 @@ static struct kv_steward *steward(struct kv_node *n)
 	kv_replica_status(meta, env_mono_ns(n->env), &s);
 	reign = kv_replica_serving(meta) ? s.ballot : 0;
 	if (reign != n->membership.steward_reign) {
+		cfg.commit = s.commit;
 		kv_steward_free(n->membership.steward);
 		n->membership.steward = reign ? kv_steward_new(&cfg, env_mono_ns(n->env)) : NULL;
 		n->membership.steward_reign = reign;

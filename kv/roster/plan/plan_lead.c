@@ -47,7 +47,7 @@ bool plan__repair_leaders(const struct plan *p, struct kv_step *out)
 		if (!g->calm)
 			continue;
 		if (g->wish != g->leader && kv_members_have(&g->members, g->wish) &&
-		    plan__health(g, g->wish) == PLAN_FIT) {
+		    plan__health(g, g->wish) == PLAN_FIT && (g->id != 0 || !p->survey->pin_waits)) {
 			hand_over(g, g->wish, out);
 			return plan__because(out, "an operator chose node %u", g->wish);
 		}

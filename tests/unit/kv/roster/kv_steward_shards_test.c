@@ -6,6 +6,8 @@
 
 static struct kv_steward *steward;
 static uint64_t now_ns;
+static uint32_t heir; /* of group 0, in the last order */
+static uint32_t stalled; /* the node that has applied nothing of group 0 */
 
 static void on_poll(void *ctx, uint32_t node, bool with_roster)
 {
@@ -18,7 +20,8 @@ static void on_order(void *ctx, uint32_t node, const struct kv_order *o)
 {
 	(void)ctx;
 	(void)node;
-	(void)o;
+	if (o->group == 0)
+		heir = o->leader;
 }
 
 static int on_propose(void *ctx, struct slice roster)
@@ -44,6 +47,7 @@ static void second(void)
 
 		kv_report_encode(&b, &pw.reports[id]);
 		CHECK_OK(kv_report_decode(buf_slice(&b), &r));
+		r.groups[0].applied = id != stalled;
 		kv_steward_report(steward, &r, now_ns);
 		buf_release(&b);
 	}
@@ -58,8 +62,10 @@ static void begin(void)
 	sw_begin(4, 2);
 	pw.roster.version = 9;
 	pw.roster.balance = false;
+	heir = stalled = 0;
 	kv_steward_free(steward);
-	steward = kv_steward_new(&(struct kv_steward_config){.roster = &pw.roster, .io = &io}, now_ns);
+	steward = kv_steward_new(
+		&(struct kv_steward_config){.roster = &pw.roster, .commit = 1, .io = &io}, now_ns);
 	second();
 }
 
@@ -94,6 +100,44 @@ static void no_group_is_born_on_nodes_that_have_missed_a_poll(void)
 	second();
 	CHECK_INT_EQ(kv_steward_steer(steward, &q, now_ns, NULL), ERR_BUSY);
 	CHECK_INT_EQ(pw.roster.group_count, 4);
+}
+
+static uint32_t follower_of_group_0(void)
+{
+	const uint32_t *ids = pw.roster.groups[0].members.ids;
+
+	return ids[kv_survey_leader(&pw.survey, &pw.roster, 0) == ids[0]];
+}
+
+static void a_new_steward_waits_before_it_follows_a_pin(void)
+{
+	begin();
+	pw.roster.groups[0].leader = follower_of_group_0();
+	for (unsigned i = 0; i < 3; i++)
+		second();
+	CHECK_INT_EQ(heir, 0);
+	second();
+	CHECK_INT_EQ(heir, follower_of_group_0());
+}
+
+static void group_0_does_not_return_to_a_stalled_node(void)
+{
+	begin();
+	stalled = pw.roster.groups[0].leader = follower_of_group_0();
+	for (unsigned i = 0; i < 20; i++)
+		second();
+	CHECK_INT_EQ(heir, 0);
+	stalled = 0;
+	second();
+	CHECK_INT_EQ(heir, follower_of_group_0());
+}
+
+static void a_new_pin_takes_effect_at_once(void)
+{
+	begin();
+	ask((struct kv_steer){.op = KV_STEER_LEAD, .node = follower_of_group_0()});
+	second();
+	CHECK_INT_EQ(heir, follower_of_group_0());
 }
 
 static void a_repair_undoes_a_move(void)
@@ -180,6 +224,9 @@ static void a_hold_ends_five_minutes_after_the_last_change(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(no_group_is_born_on_nodes_that_have_missed_a_poll),
+	CHECK_TEST(a_new_steward_waits_before_it_follows_a_pin),
+	CHECK_TEST(group_0_does_not_return_to_a_stalled_node),
+	CHECK_TEST(a_new_pin_takes_effect_at_once),
 	CHECK_TEST(a_repair_undoes_a_move),
 	CHECK_TEST(a_full_member_of_the_target_undoes_it),
 	CHECK_TEST(a_member_that_falls_behind_undoes_a_move),

@@ -433,6 +433,8 @@ test_a_new_leader_keeps_its_small_disk_from_overfilling() {
 }
 test_an_old_leader_overfills_a_new_node_which_stays() {
 	endpoints
+	# Old nodes free space late, and stall on a full disk.
+	for node in 2 3; do mount -o remount,size=2G "$T/data/n$node"; done
 	for round in $(seq 12); do
 		lead_all 2
 		if ! put_many "much$round." 32; then # on a busy machine, node 1 may win an election, and refuse

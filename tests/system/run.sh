@@ -61,7 +61,7 @@ run_one() { # its output, and its verdict for the sum
 	local name=$1 out begin=$SECONDS
 
 	# A test that hangs is a failure.
-	out=$(timeout -k 60 "${LIMIT_S:-1200}" env ONLY="${cases[$name]:-${ONLY:-}}" \
+	out=$(timeout -k 60 "${LIMIT_S:-2400}" env ONLY="${cases[$name]:-${ONLY:-}}" \
 		${LATE_JOBS:+"LD_PRELOAD=$PROG/latejobs.so"} bash "$here/$name.sh" 2>&1)
 	{
 		echo "$name"

@@ -24,7 +24,7 @@ guest() { # guest MOUNT THE_SAME_ELSEWHERE CASE...: each is silent, and leaves n
 	for name in "${@:3}"; do
 		dir=$(mktemp -d "$1/$name.XXX")
 		"$PROG/guest" "$name" "$dir" "$2/${dir##*/}" </dev/null >"$T/out" 2>&1 || die "$name: $(cat "$T/out")"
-		[ ! -s "$T/out" ]
+		[ ! -s "$T/out" ] || die "$name is not silent: $(cat "$T/out")"
 		views_are '' "$1"
 	done
 }

@@ -221,7 +221,7 @@ static void forks(void)
 	reap(child);
 	child = fork();
 	if (child == 0)
-		_exit(execlp("sh", "sh", "-c", "! ls -l /proc/$$/fd | grep -F /.paxfs", NULL));
+		_exit(execlp("sh", "sh", "-c", "! ls -l /proc/self/fd | grep -F /.paxfs", NULL));
 	reap(child);
 	IS(get(there), 0);
 	commit(txn, 0);

@@ -344,6 +344,7 @@ static void session_changed(void *ctx, const struct kv_session_change *x)
 	cut_off |= !kv_id_pass(x->was, &pass) && kv_id_pass(x->now, &pass);
 	sim_trace("mount %u goes on with session %llu", m->number, (unsigned long long)x->now);
 	m->lost = true;
+	fsim__locks_left(m->incarnation);
 	fs__session_changed(m->hears, x->was, x->now, x->calls);
 }
 

@@ -28,6 +28,7 @@ struct fsim_wait {
 static struct fsim_hold *table[FSIM_LOCK_FILES][FSIM_LOCK_SLOTS][FS_LOCK_POSIX + 1];
 static struct fsim_wait *waits; /* for POSIX locks, but those of descriptions */
 static uint64_t sessions[MOUNTS_MAX], closed_ns[MOUNTS_MAX], gone_ns[MOUNTS_MAX], fenced_ns[MOUNTS_MAX];
+static bool has_left[MOUNTS_MAX];
 static uint32_t last_mount;
 static uint64_t judged;
 
@@ -39,6 +40,12 @@ void fsim__locks_session(uint32_t mount, uint64_t session)
 	sessions[mount] = session;
 	if (mount > last_mount)
 		last_mount = mount;
+}
+
+void fsim__locks_left(uint32_t mount)
+{
+	CHECK(mount < MOUNTS_MAX);
+	has_left[mount] = true;
 }
 
 void fsim__locks_closed(uint64_t session)
@@ -251,12 +258,14 @@ static void end_badly(struct fsim_lock_change *ch, unsigned slot, int err)
  * may have had the file's delegation. */
 static bool recall_timed_out(const struct fsim_owner *o, unsigned file, uint64_t begin_ns)
 {
+	bool left_open = has_left[o->mount] && !closed_ns[o->mount]; /* as after `access close` */
+
 	if (sim_now() - begin_ns < FS_LOCK_RECALL_NS * 9 / 10)
 		return false;
 	for (unsigned s = 0; s < FSIM_LOCK_SLOTS; s++)
 		for (unsigned kind = FS_LOCK_FLOCK; kind <= FS_LOCK_POSIX; kind++)
 			for (const struct fsim_hold *h = table[file][s][kind]; h; h = h->next)
-				if (h->by->session != o->session &&
+				if ((h->by->session != o->session || left_open) &&
 				    end_of(h->by, FSIM_NEVER, o) >= begin_ns)
 					return true;
 	return false;

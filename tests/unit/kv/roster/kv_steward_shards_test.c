@@ -102,6 +102,23 @@ static void no_group_is_born_on_nodes_that_have_missed_a_poll(void)
 	CHECK_INT_EQ(pw.roster.group_count, 4);
 }
 
+static void a_birth_needs_a_majority_of_connected_founders(void)
+{
+	struct kv_steer q = {.op = KV_STEER_GROUPS, .number = 3};
+	struct kv_members founders;
+
+	begin();
+	ask(q);
+	founders = pw.roster.groups[3].founders;
+	for (uint32_t lost = 1; lost <= 2; lost++) {
+		begin();
+		for (uint32_t i = 0; i < lost; i++)
+			kv_steward_disconnected(steward, founders.ids[i]);
+		CHECK_INT_EQ(kv_steward_steer(steward, &q, now_ns, NULL), ERR_BUSY);
+		CHECK_INT_EQ(pw.roster.group_count, lost == 1 ? 4 : 3);
+	}
+}
+
 static uint32_t follower_of_group_0(void)
 {
 	const uint32_t *ids = pw.roster.groups[0].members.ids;
@@ -224,6 +241,7 @@ static void a_hold_ends_five_minutes_after_the_last_change(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(no_group_is_born_on_nodes_that_have_missed_a_poll),
+	CHECK_TEST(a_birth_needs_a_majority_of_connected_founders),
 	CHECK_TEST(a_new_steward_waits_before_it_follows_a_pin),
 	CHECK_TEST(group_0_does_not_return_to_a_stalled_node),
 	CHECK_TEST(a_new_pin_takes_effect_at_once),

@@ -16,8 +16,8 @@ void fsim__locks_end(struct fsim_worker *w); /* gives up all, as at the end of a
 void fsim__locks_interrupt(struct fsim_mount *m);
 /* A session begins, or is closed in the first of the groups. */
 void fsim__locks_session(uint32_t mount, uint64_t session);
-void fsim__locks_left(uint32_t mount); /* it has a new session; the old one may still be open */
 void fsim__locks_closed(uint64_t session);
+void fsim__locks_left(uint32_t mount); /* it has a new session; the old one may still be open */
 void fsim__locks_gone(uint64_t session); /* its record is no more */
 uint64_t fsim__locks_closed_at(uint32_t mount); /* FSIM_NEVER: it is not */
 /* The first replica has carried out a change of this mount's. */

@@ -431,9 +431,16 @@ test_a_new_leader_keeps_its_small_disk_from_overfilling() {
 	empty
 	writes_again
 }
+refusals() { # refusals GROUP: the seconds at which node 1 had no space for its state
+	awk "/group=$1: snapshot from node .: no space left/ {print \$1}" "$T/data/n1.log" | date -f - +%s
+}
+refused_twice() { # it writes more if node 1 has found space again
+	counts_as_down 1 || { lead_all 2 && put_many "more$SRANDOM." 32; } || return
+	[ "$(refusals 1 | wc -l)" -ge 2 ] || [ "$(refusals 2 | wc -l)" -ge 2 ]
+}
 test_an_old_leader_overfills_a_new_node_which_stays() {
 	endpoints
-	# Old nodes free space late, and stall on a full disk.
+	# Old nodes free space late.
 	for node in 2 3; do mount -o remount,size=2G "$T/data/n$node"; done
 	for round in $(seq 12); do
 		lead_all 2
@@ -444,6 +451,11 @@ test_an_old_leader_overfills_a_new_node_which_stays() {
 	done
 	soon counts_as_down 1
 	put_many more 32
+	until_true 120 refused_twice
+	for group in 1 2; do
+		refusals $group | awk '$1 - last < 5 {exit 1} {last = $1}' ||
+			die "node 1 asks an old node for the state of group $group too often"
+	done
 	all_alive
 	nothing_lost
 	empty

@@ -19,6 +19,7 @@
 #define FETCH_TRIES    3u
 #define PACE_CREDIT_NS (50 * NS_PER_MS) /* of the rate, saved up while calls took their time */
 #define REST_NS	       (1 * NS_PER_S) /* after a failure, before the core may ask again */
+#define REST_FULL_NS   (6 * NS_PER_S) /* the same if an old source's state did not fit */
 #define SILENT_NS      (2 * NS_PER_S) /* of a source: then another one that offers itself is better */
 #define LACKS_NS       (3 * NS_PER_S) /* a core that is behind the log says so again within this */
 #define NOTICE_NS      (1 * NS_PER_S) /* and so soon after a start */
@@ -26,6 +27,7 @@
 					*/
 
 _Static_assert(CALL_NS + BACKOFF_NS_MAX < KV_SNAPSHOT_IDLE_NS, "a lost call restarts no transfer");
+_Static_assert(REST_FULL_NS + LACKS_NS < SPACE_LACKS_NS, "a resting member still counts as full");
 
 /* ---- jobs ---- */
 
@@ -361,6 +363,15 @@ static int catch_up(struct snapshot_fetch *f)
 	return 0;
 }
 
+/* For each offer, a source below level 4 may read all of the group's data, and applies no entry
+ * meanwhile. A full member that asked every two seconds could stall it. */
+static uint64_t rest_after(const struct node_group *g, int err)
+{
+	bool full = err == ERR_NOSPACE && !is_learner(g);
+
+	return full && g->node->dir.level < KV_LEVEL_CLAIMS ? REST_FULL_NS : REST_NS;
+}
+
 static void fetch_main(void *arg)
 {
 	struct snapshot_fetch *f = arg;
@@ -380,7 +391,7 @@ static void fetch_main(void *arg)
 	else if (!err)
 		g->transfer.lacks_ns = 0;
 	else if (!f->canceled && !f->only_patch)
-		g->transfer.fetch_after_ns = t.mono_ns + REST_NS;
+		g->transfer.fetch_after_ns = t.mono_ns + rest_after(g, err);
 	g->transfer.silent = err && f->gave_way ? f->from : 0;
 	g->transfer.fetch = NULL;
 	n->transfer.fetch_count--;

@@ -48,6 +48,7 @@ static int try_link(struct fs_op *op, fs_ino ino, struct fs_parent *p, struct fs
 static int run_link(struct fs_op *op, fs_ino ino, struct fs_parent *p, struct fs_name *n,
 		    struct fs_inode *rec)
 {
+	struct fs_inode now;
 	int err;
 
 	for (;;) {
@@ -64,9 +65,10 @@ static int run_link(struct fs_op *op, fs_ino ino, struct fs_parent *p, struct fs
 	if (err)
 		return err;
 	rec->nlink++;
-	if (!fs__touched(&rec->ctime_ns, op->r.stamp))
-		return fs__inode_get(op->fs, ino, rec);
-	fs__hint_inode_set(op->fs, ino, rec);
+	if (fs__touched(&rec->ctime_ns, op->r.stamp))
+		fs__hint_inode_set(op->fs, ino, rec);
+	else if (fs__inode_get(op->fs, ino, &now) == 0) /* the link is made even if this read fails */
+		*rec = now;
 	return 0;
 }
 

@@ -40,6 +40,34 @@ FSC_CASE(two_names_of_a_file)
 	CHECK_U64_EQ(fsx_count(m->x, 'B'), 0);
 }
 
+static struct fsx_mount *remover;
+
+static void remove_both_names(struct fsx *x, const struct txn_mini *next)
+{
+	(void)next;
+	if (!fsc_ino(remover, ROOT, "g"))
+		return;
+	x->before = NULL;
+	x->lag_ns = 0;
+	CHECK_OK(fsc_unlink(remover, ROOT, "f"));
+	CHECK_OK(fsc_unlink(remover, ROOT, "g"));
+}
+
+/* If its stamp is older than the file's ctime, a link reads the inode again after its commit. */
+FSC_CASE(a_link_succeeds_although_its_file_goes_at_once)
+{
+	fs_ino f = fsc_file(m, ROOT, "f", "text");
+	struct fs_attr a = {0};
+
+	remover = fsx_mount(m->x);
+	m->x->lag_ns = NS_PER_S;
+	m->x->before = remove_both_names;
+	CHECK_OK(fs_link(m->fs, f, ROOT, slice_str("g"), &a));
+	CHECK_TRUE(m->x->before == NULL);
+	CHECK_U64_EQ(a.nlink, 2);
+	fsc_idle(m);
+}
+
 FSC_CASE(links_that_cannot_be)
 {
 	fs_ino f = fsc_file(m, ROOT, "f", ""), d = fsc_mkdir(m, ROOT, "d");
@@ -404,6 +432,7 @@ static void an_open_never_passes_an_unlink(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(two_names_of_a_file),
+	CHECK_TEST(a_link_succeeds_although_its_file_goes_at_once),
 	CHECK_TEST(links_that_cannot_be),
 	CHECK_TEST(many_links),
 	CHECK_TEST(unlink_is_one_transaction),

@@ -175,6 +175,8 @@ static void trim(struct cell_store *s)
 		remove_file(s, file);
 	else if (f != NULL && most > 0)
 		has_more = punch_run(s, file, most);
+	if (s->punching > 0)
+		s->trim_saw = UINT64_MAX; /* just as many may be freed next */
 	s->totals.punched += s->punching;
 	s->punching = 0;
 	s->trim_below = file + has_more;

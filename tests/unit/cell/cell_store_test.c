@@ -246,6 +246,20 @@ static void sets_share_a_sync(void)
 	CHECK_U64_EQ(disk->backed, STEP);
 }
 
+static void equal_amounts_are_trimmed_in_a_row(void)
+{
+	struct cell_set *sets[32];
+
+	for (unsigned i = 0; i < 32; i++)
+		sets[i] = take();
+	for (unsigned left = 32; left > 0;) {
+		for (unsigned i = 0; i < 8; i++)
+			cell_set_unref(sets[--left]);
+		cell_store_tend(store, 0, CELL_TRIM_IDLE);
+		CHECK_U64_EQ(figures().free, STEP);
+	}
+}
+
 /* Single blocks die at random, so long runs are rare. The data spans two files. */
 static void ten_overwrites_need_less_than_a_fifth_more(void)
 {
@@ -473,6 +487,7 @@ static const struct check_test tests[] = {
 	TEST(a_wrong_checksum_gets_a_second_read),
 	TEST(a_set_gets_only_cells_that_have_space),
 	TEST(sets_share_a_sync),
+	TEST(equal_amounts_are_trimmed_in_a_row),
 	TEST(ten_overwrites_need_less_than_a_fifth_more),
 	TEST(only_ext4_and_xfs_get_cells),
 	TEST(the_audit_finds_broken_invariants),

@@ -108,7 +108,7 @@ struct cell_store {
 	uint64_t growth; /* cells */
 	enum cell_trim trim;
 	uint32_t trim_below; /* the trim has yet to look at the files below */
-	uint64_t trim_saw;   /* free cells when it began; UINT64_MAX once it has punched any */
+	uint64_t trim_saw;   /* free cells when it began; UINT64_MAX once any is punched or taken */
 	uint32_t punching;   /* cells */
 };
 

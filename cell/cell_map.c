@@ -192,6 +192,7 @@ void cell__take(struct cell_store *s, uint32_t *cells, uint32_t count)
 	uint32_t cell = 0;
 
 	CHECK(s->started && count <= s->free);
+	s->trim_saw = UINT64_MAX;
 	for (uint32_t i = 0; i < count; i++, cell++) {
 		if (cell % CELLS_PER_FILE == 0 || cell__state(s, cell) != CELL_FREE)
 			cell = find_run(s);

@@ -260,6 +260,28 @@ static void equal_amounts_are_trimmed_in_a_row(void)
 	}
 }
 
+static void a_new_long_run_is_trimmed_although_as_much_was_taken(void)
+{
+	struct cell_set *sets[32];
+	uint64_t punched;
+
+	for (unsigned i = 0; i < 32; i++)
+		sets[i] = take();
+	for (unsigned i = 0; i < 32; i += 4)
+		for (unsigned k = 0; k < 3; k++)
+			cell_set_unref(sets[i + k]);
+	cell_store_tend(store, 0, CELL_TRIM_IDLE);
+	cell_store_tend(store, 0, CELL_TRIM_IDLE); /* finds only short runs */
+	punched = figures().punched;
+	sets[0] = take();
+	cell_set_unref(sets[15]);
+	sets[15] = sets[0];
+	cell_store_tend(store, 0, CELL_TRIM_IDLE);
+	CHECK_U64_EQ(figures().punched - punched, 7ull * BLOCKS);
+	for (unsigned i = 3; i < 32; i += 4)
+		cell_set_unref(sets[i]);
+}
+
 /* Single blocks die at random, so long runs are rare. The data spans two files. */
 static void ten_overwrites_need_less_than_a_fifth_more(void)
 {
@@ -488,6 +510,7 @@ static const struct check_test tests[] = {
 	TEST(a_set_gets_only_cells_that_have_space),
 	TEST(sets_share_a_sync),
 	TEST(equal_amounts_are_trimmed_in_a_row),
+	TEST(a_new_long_run_is_trimmed_although_as_much_was_taken),
 	TEST(ten_overwrites_need_less_than_a_fifth_more),
 	TEST(only_ext4_and_xfs_get_cells),
 	TEST(the_audit_finds_broken_invariants),

@@ -49,6 +49,7 @@ static int run_link(struct fs_op *op, fs_ino ino, struct fs_parent *p, struct fs
 		    struct fs_inode *rec)
 {
 	struct fs_inode now;
+	bool is_ctime_known;
 	int err;
 
 	for (;;) {
@@ -65,9 +66,10 @@ static int run_link(struct fs_op *op, fs_ino ino, struct fs_parent *p, struct fs
 	if (err)
 		return err;
 	rec->nlink++;
-	if (fs__touched(&rec->ctime_ns, op->r.stamp))
-		fs__hint_inode_set(op->fs, ino, rec);
-	else if (fs__inode_get(op->fs, ino, &now) == 0) /* the link is made even if this read fails */
+	is_ctime_known = fs__touched(&rec->ctime_ns, op->r.stamp);
+	fs__hint_inode_set(op->fs, ino, rec);
+	/* The link is made even if this read fails. */
+	if (!is_ctime_known && fs__inode_get(op->fs, ino, &now) == 0)
 		*rec = now;
 	return 0;
 }

@@ -68,6 +68,19 @@ FSC_CASE(a_link_succeeds_although_its_file_goes_at_once)
 	fsc_idle(m);
 }
 
+FSC_CASE(the_hint_counts_a_link_whose_last_read_fails)
+{
+	fs_ino f = fsc_file(m, ROOT, "f", "text");
+	struct fs_inode hint = {0};
+
+	m->x->lag_ns = NS_PER_S;
+	m->lives = 1;
+	CHECK_OK(fs_link(m->fs, f, ROOT, slice_str("g"), NULL));
+	m->lives = -1;
+	CHECK_TRUE(fs__hint_inode(m->fs, f, &hint));
+	CHECK_U64_EQ(hint.nlink, 2);
+}
+
 FSC_CASE(links_that_cannot_be)
 {
 	fs_ino f = fsc_file(m, ROOT, "f", ""), d = fsc_mkdir(m, ROOT, "d");
@@ -433,6 +446,7 @@ static void an_open_never_passes_an_unlink(void)
 static const struct check_test tests[] = {
 	CHECK_TEST(two_names_of_a_file),
 	CHECK_TEST(a_link_succeeds_although_its_file_goes_at_once),
+	CHECK_TEST(the_hint_counts_a_link_whose_last_read_fails),
 	CHECK_TEST(links_that_cannot_be),
 	CHECK_TEST(many_links),
 	CHECK_TEST(unlink_is_one_transaction),

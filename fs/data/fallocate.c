@@ -267,21 +267,28 @@ static int punch(struct fs *fs, uint64_t epoch, struct punch *z)
 static int try_extend(struct fs_op *op, struct fs_node *n, uint64_t end, const struct fs_writer *w)
 {
 	struct fs_inode rec = n->seen;
+	bool holes, kills;
 	uint16_t perm;
 	int err;
 
 	fs__op_reset(op);
 	fs__if_inode_u64(op, n->ino, FS_F_DATA_ID, rec.data_id);
 	fs__add_capability_kill(op, n->ino, &rec);
-	(void)fs__add_setid_kill(op, n->ino, &rec, w, &perm);
+	kills = fs__add_setid_kill(op, n->ino, &rec, w, &perm);
 	add_record(op, n->ino);
-	if (add_size(op, n->ino, &rec, end))
+	holes = add_size(op, n->ino, &rec, end);
+	if (holes)
 		fs__add_holes(op, n->ino);
 	fs__add_write_times(op, n->ino);
 	err = fs__op_exec(op);
 	if (!err) {
+		struct punch z = {.ino = n->ino, .size = end};
+
+		/* The change is committed, so the call succeeds even if the exact times stay unknown. */
+		(void)punched(op, &z, holes, kills ? &perm : NULL);
 		fs__hint_inode_drop(op->fs, n->ino);
-		return fs__inode_get(op->fs, n->ino, &rec); /* a second request; a rare call */
+		(void)fs__inode_get(op->fs, n->ino, &rec);
+		return 0;
 	}
 	if (err != ERR_CONDITION)
 		return err;

@@ -285,6 +285,20 @@ FSC_CASE(room_is_within_the_file)
 	fs_file_close(f);
 }
 
+FSC_CASE(fallocate_succeeds_once_it_has_committed)
+{
+	fs_ino ino;
+	struct fs_file *f = make(m, "f", &ino);
+
+	fill(f, 0, 10);
+	m->lives = 2; /* for a read and the commit: the read after it fails */
+	CHECK_OK(fs_fallocate(f, ZERO, B, MIB - B, NULL));
+	m->lives = -1;
+	CHECK_U64_EQ(f->node->seen.size, MIB);
+	CHECK_U64_EQ(fsc_attr(m, ino).size, MIB);
+	fs_file_close(f);
+}
+
 FSC_CASE(what_fallocate_refuses)
 {
 	struct fs_options ro = {.read_only = true};
@@ -751,6 +765,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_huge_hole_costs_few_requests),
 	CHECK_TEST(borders_between_blocks),
 	CHECK_TEST(room_is_within_the_file),
+	CHECK_TEST(fallocate_succeeds_once_it_has_committed),
 	CHECK_TEST(what_fallocate_refuses),
 	CHECK_TEST(room_that_is_not_there),
 	CHECK_TEST(figures_after_a_refused_write),

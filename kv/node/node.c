@@ -47,6 +47,21 @@ const struct kv_roster *kv_node_roster(const struct kv_node *n)
 	return n->has_layout ? &n->roster : NULL;
 }
 
+bool kv__has(const struct kv_node *n, enum kv_feature f)
+{
+	CHECK(kv_feature_source(f) == KV_BY_MARK);
+	return kv_has(n->dir.level, f);
+}
+
+bool kv__group_has(const struct node_group *g, enum kv_feature f)
+{
+	struct paxos_status s;
+
+	CHECK(kv_feature_source(f) == KV_BY_EPOCH);
+	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
+	return kv_has(s.level, f);
+}
+
 struct kv_time kv__now(struct kv_node *n)
 {
 	return (struct kv_time){env_mono_ns(n->env), env_wall_ns(n->env)};

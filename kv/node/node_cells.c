@@ -6,8 +6,6 @@
 #include "cell/cell_device.h"
 #include "kv/node/node_internal.h"
 
-#define KV_LEVEL_CELLS KV_LEVEL_CLAIMS
-
 #define STALL_NS (250 * NS_PER_MS) /* without a synced set; then held jobs go on, and copy */
 #define IDLE_NS	 (5 * NS_PER_S)
 
@@ -28,7 +26,7 @@ struct unsynced_set {
 /* Released programs refuse a directory with this mark, so they never meet a cell. */
 bool kv__cells_want(struct kv_node *n)
 {
-	if (!n->cells.store || n->dir.level < KV_LEVEL_CELLS)
+	if (!n->cells.store || !kv__has(n, KV_FEATURE_CELLS))
 		return false;
 	n->cells.wanted_ns = env_mono_ns(n->env);
 	return true;

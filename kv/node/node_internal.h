@@ -162,6 +162,8 @@ static inline struct engine_group *engine_of(const struct node_group *g)
 }
 
 /* ---- node.c ---- */
+bool kv__has(const struct kv_node *n, enum kv_feature f);	   /* a feature KV_BY_MARK */
+bool kv__group_has(const struct node_group *g, enum kv_feature f); /* a feature KV_BY_EPOCH */
 struct kv_time kv__now(struct kv_node *n);
 void kv__touch(struct node_group *g); /* it may want to propose, or has another deadline */
 

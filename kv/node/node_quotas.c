@@ -85,7 +85,7 @@ int kv__quotas_judge(void *ctx, struct slice command, uint32_t *verdict)
 	if (!n->quotas.any_full)
 		return 0;
 	return tsm_command_judge(command, n->quotas.full,
-				 n->dir.level >= KV_LEVEL_5 ? verdict : NULL);
+				 kv__has(n, KV_FEATURE_QUOTA_VERDICTS) ? verdict : NULL);
 }
 
 /* ---- the controller ---- */
@@ -212,7 +212,7 @@ static void control_main(struct kv_node *n, struct kv_client *c)
 
 void kv__quotas_tend(struct kv_node *n)
 {
-	if (n->cfg.quotas && n->dir.level >= KV_LEVEL_CLAIMS && leads_meta(n))
+	if (n->cfg.quotas && kv__has(n, KV_FEATURE_QUOTAS) && leads_meta(n))
 		kv__chore_start(n, &n->quotas.chore, control_main);
 }
 

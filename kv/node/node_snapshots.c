@@ -6,12 +6,10 @@
 static bool is_in_office(struct kv_node *n)
 {
 	const struct kv_replica *meta = n->list[0]->replica;
-	struct paxos_status s;
 
 	if (n->stopping || !kv_replica_serving(meta))
 		return false;
-	kv_replica_status(meta, kv__now(n).mono_ns, &s);
-	return s.level >= KV_LEVEL_LARGE; /* the roster's level stops at 2 */
+	return kv__group_has(n->list[0], KV_FEATURE_PINS);
 }
 
 static void log_change(const char *name, const struct kv_snap *s)

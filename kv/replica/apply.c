@@ -538,7 +538,7 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 			tsm_set_time(a->tsm, now_ns);
 		if (!a->failed) /* a new group begins at level 3, and may get a volume's shard at
 				   once */
-			tsm_count_volumes(a->tsm, a->born || a->epoch.level >= KV_LEVEL_CLAIMS);
+			tsm_count_volumes(a->tsm, a->born || kv_has(a->epoch.level, KV_FEATURE_VOLUMES));
 		a->written = job->kind == KV_JOB_ENTRY && job->flag ? &job->wishes : NULL;
 		job->err = execute(a, job, now_ns);
 		a->written = NULL;

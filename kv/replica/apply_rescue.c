@@ -190,7 +190,7 @@ int apply_found(struct engine_group *g, struct tsm *t, uint32_t group, const str
 	tsm_clock_leap(t, CLOCK_LEAP_NS);
 	engine_put(g, TABLE_STATE, slice_str(STORE_KEY_EPOCH), buf_slice(&epoch));
 	err = tsm_apply(t, buf_slice(&floor));
-	if (!err && f->epoch.level >= KV_LEVEL_LARGE)
+	if (!err && kv_has(f->epoch.level, KV_FEATURE_PINS))
 		err = end_holds(t, f);
 	if (!err && group == 0)
 		err = found_meta(t, f);

@@ -272,11 +272,11 @@ void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 		err = ERR_PROTO; /* CLOSE, FLOOR: see kv_replica_admin */
 	if (!err)
 		err = cannot_take(r, command.len, adds_data);
-	if (!err && r->state_epoch.level < KV_LEVEL_LARGE &&
+	if (!err && !kv_has(r->state_epoch.level, KV_FEATURE_LARGE) &&
 	    (tsm_command_is_large(command) || tsm_command_is_pin(command) ||
 	     tsm_command_is_move(command)))
 		err = r->serving ? ERR_LEVEL : ERR_BUSY; /* it may not have applied the level yet */
-	if (!err && r->state_epoch.level < KV_LEVEL_CLAIMS && tsm_command_uses_claims(command))
+	if (!err && !kv_has(r->state_epoch.level, KV_FEATURE_CLAIMS) && tsm_command_uses_claims(command))
 		err = r->serving ? ERR_LEVEL : ERR_BUSY;
 	if (!err)
 		err = join_waiters(r, c, &key, command, adds_data, t->mono_ns, &cmd);

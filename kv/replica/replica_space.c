@@ -64,7 +64,7 @@ int kv__space_for_call(struct kv_replica *r, struct slice command, bool adds_dat
 	if (err || !adds_data)
 		return err ? err : admit_delete(r, command);
 	err = admit_data(r, command, KV_NEED_NEW, repeats);
-	if (!err || r->state_epoch.level < KV_LEVEL_5)
+	if (!err || !kv_has(r->state_epoch.level, KV_FEATURE_SPACE_VERDICTS))
 		return err;
 	if (tsm_command_intends(command, INTENT_OVERWRITES))
 		*verdict |= TSM_NO_SPACE;

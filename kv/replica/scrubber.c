@@ -318,7 +318,7 @@ static bool narrow(struct kv_scrubber *s, const struct tally *t)
  * A replica that recounts, or has failed a count, votes without its tally. */
 static bool needs_count(struct kv_scrubber *s, const struct tally *t, uint32_t level)
 {
-	if (s->next.counts || !t->best || (!t->best->tally && level < KV_LEVEL_5))
+	if (s->next.counts || !t->best || (!t->best->tally && !kv_has(level, KV_FEATURE_TALLY_VOTES)))
 		return false;
 	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++)
 		s->next.counts |= fault_of(v, t) >= KV_SCRUB_DIVERGED &&
@@ -367,7 +367,7 @@ static void call_witnesses(struct kv_scrubber *s, const struct paxos_status *p)
 {
 	struct kv_scrub_witnesses *w = &s->next.record.witnesses;
 
-	if (w->count > 0 || p->level < KV_LEVEL_5 || !has_dispute(&s->next.record))
+	if (w->count > 0 || !kv_has(p->level, KV_FEATURE_TALLY_VOTES) || !has_dispute(&s->next.record))
 		return;
 	for (; w->count < s->voter_count; w->count++)
 		w->nodes[w->count] = s->voters[w->count].node;

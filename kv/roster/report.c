@@ -119,7 +119,7 @@ bool kv_is_plain_name(const char *text)
 /* The optional fields. A later level may append others, also in place of absent ones. */
 static int decode_tail(struct dec *d, struct kv_report *r)
 {
-	if (r->level >= KV_LEVEL_LARGE && dec_rest(d).len > 0)
+	if (kv_has(r->level, KV_FEATURE_MARKS) && dec_rest(d).len > 0)
 		kv_account_decode(d, &r->account);
 	if (r->account.known && dec_rest(d).len > 0) {
 		dec_text(d, r->machine, sizeof(r->machine));
@@ -146,7 +146,7 @@ void kv_report_encode(struct buf *out, const struct kv_report *r)
 	enc_u64(out, r->group_count);
 	for (uint32_t i = 0; i < r->group_count; i++)
 		encode_group(out, &r->groups[i]);
-	if (r->level < KV_LEVEL_LARGE)
+	if (!kv_has(r->level, KV_FEATURE_MARKS))
 		return;
 	enc_u64(out, r->mark);
 	for (uint32_t i = 0; i < r->group_count; i++)
@@ -155,7 +155,7 @@ void kv_report_encode(struct buf *out, const struct kv_report *r)
 		enc_u64(out, r->groups[i].repair);
 	enc_bool(out, r->rebuilds);
 	encode_shards(out, r);
-	for (uint32_t i = 0; r->level >= KV_LEVEL_5 && i < r->group_count; i++) {
+	for (uint32_t i = 0; kv_has(r->level, KV_FEATURE_COPY_PROGRESS) && i < r->group_count; i++) {
 		enc_u64(out, r->groups[i].to_copy);
 		enc_u64(out, r->groups[i].copy_rate);
 	}
@@ -185,7 +185,7 @@ int kv_report_decode(struct slice in, struct kv_report *out)
 	r.groups = mem_must_alloc(sizeof(*r.groups) * (r.group_count + 1));
 	for (uint32_t i = 0; i < r.group_count; i++)
 		decode_group(&d, &r.groups[i]);
-	if (r.level >= KV_LEVEL_LARGE) {
+	if (kv_has(r.level, KV_FEATURE_MARKS)) {
 		r.mark = (uint32_t)dec_u64_max(&d, r.level);
 		for (uint32_t i = 0; i < r.group_count; i++)
 			r.groups[i].level = dec_u32(&d);
@@ -194,7 +194,7 @@ int kv_report_decode(struct slice in, struct kv_report *out)
 		r.rebuilds = dec_bool(&d);
 		decode_shards(&d, &r);
 	}
-	for (uint32_t i = 0; r.level >= KV_LEVEL_5 && i < r.group_count; i++) {
+	for (uint32_t i = 0; kv_has(r.level, KV_FEATURE_COPY_PROGRESS) && i < r.group_count; i++) {
 		r.groups[i].to_copy = dec_u64(&d);
 		r.groups[i].copy_rate = dec_u64(&d);
 	}

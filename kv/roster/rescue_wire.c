@@ -99,7 +99,7 @@ int kv_rescue_request_decode(struct slice in, struct kv_rescue_request *out)
 	kv_members_decode(&d, &q.members);
 	q.flag = dec_bool(&d);
 	q.bytes = dec_bytes(&d, FRAME_SIZE_MAX);
-	q.mark = dec_mark(&d, KV_LEVEL_LARGE);
+	q.mark = dec_mark(&d, KV_LEVEL_MARKS);
 	if (dec_end(&d) != 0 || (q.op >= KV_RESCUE_HALT && q.halt.token == 0) ||
 	    (q.op == KV_RESCUE_FOUND && q.bytes.len > 0 &&
 	     (q.bytes.len != KV_PLACES_SIZE || q.group == 0 || !q.mark)))

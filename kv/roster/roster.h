@@ -5,15 +5,8 @@
 
 #include "base/codec.h"
 #include "kv/access/access.h"
+#include "kv/features.h"
 #include "kv/layout.h"
-
-#define KV_LEVEL	5u /* the highest that this program speaks */
-#define KV_LEVEL_ROSTER 2u /* from here on members change, and a store can be closed */
-#define KV_LEVEL_LARGE	3u /* from here on a transaction may have pieces, and a group pins */
-#define KV_LEVEL_SHARDS 3u /* from here on groups are born, and shards move */
-#define KV_LEVEL_SCRUB	3u /* from here on a log may have CHECK commands */
-#define KV_LEVEL_CLAIMS 4u /* from here on a session may claim a place */
-#define KV_LEVEL_5	5u /* from here on a command may carry its leader's verdict of fullness */
 
 #define KV_LABEL_SIZE 64u /* "rack=a", NUL included */
 

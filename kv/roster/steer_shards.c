@@ -218,7 +218,7 @@ int kv_steer_apply_shards(struct kv_roster *r, const struct kv_survey *s, const 
 {
 	const struct request x = {.roster = r, .survey = s, .q = q, .m = m};
 
-	if (!r->reshaped && kv_survey_level(s, r, KV_LEVEL_ROSTER) < KV_LEVEL_SHARDS)
+	if (!r->reshaped && !kv_has(kv_survey_level(s, r, KV_LEVEL_ROSTER), KV_FEATURE_SHARDS))
 		return msg_set(m, ERR_LEVEL, "%s", err_text(ERR_LEVEL));
 	if (q->op == KV_STEER_GROUPS)
 		return add_groups(&x);

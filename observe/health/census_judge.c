@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "base/check.h"
 #include "base/u64.h"
 #include "kv/roster/plan/plan.h"
 #include "observe/health/census_shards.h"
@@ -65,9 +66,17 @@ uint32_t census_level(const struct census *c)
 	return kv_survey_level(&c->survey, &c->roster, kv_survey_target(&c->survey, &c->roster));
 }
 
+bool census_has(const struct census *c, enum kv_feature f)
+{
+	CHECK(kv_feature_source(f) != KV_BY_PROGRAM);
+	if (kv_feature_source(f) == KV_BY_MARK)
+		return kv_has(kv_survey_target(&c->survey, &c->roster), f);
+	return kv_has(census_level(c), f);
+}
+
 bool census_knows_shards(const struct census *c)
 {
-	return c->has_papers || kv_survey_target(&c->survey, &c->roster) < KV_LEVEL_SHARDS;
+	return c->has_papers || !kv_has(kv_survey_target(&c->survey, &c->roster), KV_FEATURE_SHARDS);
 }
 
 bool census_is_cut_off(const struct census *c, uint32_t id)
@@ -76,14 +85,6 @@ bool census_is_cut_off(const struct census *c, uint32_t id)
 
 	return r && r->level >= KV_LEVEL_ROSTER && r->level < KV_LEVEL &&
 	       r->level < kv_survey_target(&c->survey, &c->roster);
-}
-
-const char *census_upgrade_gain(uint32_t level)
-{
-	if (level >= KV_LEVEL_CLAIMS)
-		return "fast catch-up and overwrites in full volumes";
-	return level < KV_LEVEL_LARGE ? "large transactions, snapshots, cache=fsync and volumes"
-				      : "cache=fsync, volumes and block files";
 }
 
 void census_tell_upgrade(const struct census *c, struct msg *m)
@@ -96,7 +97,8 @@ void census_tell_upgrade(const struct census *c, struct msg *m)
 		msg_add(m,
 			"%sthe upgrade is unfinished (level %u of %u): `paxfs upgrade --finish` "
 			"enables %s; read `paxfs upgrade --help` first",
-			m->text[0] ? "; " : "", level, KV_LEVEL, census_upgrade_gain(level));
+			m->text[0] ? "; " : "", level, KV_LEVEL,
+			kv_features_above(level, &(struct msg){0}));
 }
 
 /* ---- copies ---- */

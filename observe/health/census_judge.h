@@ -73,7 +73,7 @@ bool census_lacks_members(const struct census *c, struct msg *m); /* fewer than 
 bool census_has_one_copy(const struct census *c, struct msg *m);  /* of any group */
 bool census_lacks_contact(const struct census *c, struct msg *m); /* of a leader with a member */
 void census_tell_upgrade(const struct census *c, struct msg *m); /* that is not finished */
-const char *census_upgrade_gain(uint32_t level); /* what a store of that level lacks, for people */
+bool census_has(const struct census *c, enum kv_feature f);
 bool census_tell_trouble(const struct census *c, uint32_t id, struct msg *m);
 void census_tell_node(const struct census *c, const struct kv_roster_node *n, struct msg *m);
 void census_tell_move(const struct census *c, uint32_t group, struct msg *m);

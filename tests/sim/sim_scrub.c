@@ -61,7 +61,7 @@ SIM_WRAP(const struct kv_scrub_command *, kv_scrubber_tick,
 				      n->node, kv_scrub_fault_text(n->fault));
 		plant.noted |= n->node == plant.node && n->fault == KV_SCRUB_DIVERGED;
 		if (n->fault == KV_SCRUB_DIVERGED && c->stop == n->node &&
-		    sim_level_in_force() < KV_LEVEL_5 && !plant.trusted)
+		    sim_level_in_force() < KV_LEVEL_TALLIES && !plant.trusted)
 			sim_violation("a scrub replaces node %u, which has the most records", n->node);
 	}
 	sim_tally.feats[SIM_FEAT_SCRUBBED] += s->record.running && !c->record.running;

@@ -110,7 +110,7 @@ static int ask(struct steering *s)
 /* An older steward could not even read the requests of level 3. */
 int steering_ask(struct steering *s)
 {
-	if (s->request.op >= KV_STEER_SPLIT && census_level(s->census) < KV_LEVEL_SHARDS)
+	if (s->request.op >= KV_STEER_SPLIT && !census_has(s->census, KV_FEATURE_SHARDS))
 		return cli_error(CLI_FAILED, "%s", err_text(ERR_LEVEL));
 	return ask(s);
 }

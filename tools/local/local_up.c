@@ -409,7 +409,7 @@ void local_tell_up(const struct local_store *s)
 		printf("the upgrade is unfinished; read `paxfs upgrade --help` first.\n"
 		       "This enables %s, for good:\n"
 		       "  %s%s upgrade --finish --endpoints %s\n",
-		       census_upgrade_gain(shape.level), sudo, command, endpoints);
+		       kv_features_above(shape.level, &(struct msg){0}), sudo, command, endpoints);
 	local_hint_owner(s);
 	mem_free(endpoints);
 	mem_free(command);

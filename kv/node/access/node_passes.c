@@ -20,7 +20,7 @@ uint32_t kv__passes_now_s(struct kv_node *n)
 /* Dates share their list with the adopted sessions. */
 static bool keeps_dates(const struct kv_node *n)
 {
-	return n->dir.level >= KV_LEVEL_5 && n->roster.access.door == KV_DOOR_CLOSED &&
+	return kv__has(n, KV_FEATURE_EXPIRY) && n->roster.access.door == KV_DOOR_CLOSED &&
 	       n->roster.access.adopted_count <= KV_ADOPTED_MAX - KV_PASSES_MAX;
 }
 
@@ -35,7 +35,7 @@ int kv__passes_date(struct kv_node *n, struct kv_access *next, uint32_t lifetime
 
 	if (lifetime_s && !keeps_dates(n))
 		return msg_set(m, ERR_CONDITION, "tokens cannot expire: %s",
-			       n->dir.level < KV_LEVEL_5
+			       !kv__has(n, KV_FEATURE_EXPIRY)
 				       ? "first run `paxfs upgrade --finish`"
 				       : "the store was closed with too many mounts");
 	for (uint32_t i = 0; i < next->pass_count; i++) {

@@ -44,7 +44,7 @@ void kv__rescue_hear(struct node_peer *p, struct slice answer)
 /* An older command knows no salvaged groups. It must give up the nodes with their other copies. */
 static void add_salvaged(const struct kv_node *n, uint64_t caller_level, struct kv_look *l)
 {
-	if (caller_level >= KV_LEVEL_5) {
+	if (kv_has((uint32_t)caller_level, KV_FEATURE_SALVAGE_LIST)) {
 		l->salvaged = n->rescue.salvaged;
 		return;
 	}
@@ -62,7 +62,7 @@ static void look(struct kv_node *n, const struct kv_rescue_request *q, struct bu
 			    .halted = kv__is_halted(n),
 			    .halt = n->rescue.halt,
 			    .roster = buf_slice(&n->roster_bytes),
-			    .mark = q->slot >= KV_LEVEL_LARGE ? n->dir.level : 0};
+			    .mark = kv_has((uint32_t)q->slot, KV_FEATURE_MARKS) ? n->dir.level : 0};
 
 	if (l.mark > q->slot) /* the command would not decode it; see may_rescue() */
 		l.mark = (uint32_t)q->slot;

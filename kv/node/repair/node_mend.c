@@ -174,7 +174,7 @@ static void send_vote(struct node_group *g, bool mended)
 
 	if (v && mended) {
 		kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
-		v->kind = s.level >= KV_LEVEL_5 ? KV_VOTE_MENDED : KV_VOTE_NONE;
+		v->kind = kv_has(s.level, KV_FEATURE_MEND_VOTES) ? KV_VOTE_MENDED : KV_VOTE_NONE;
 		g->node->scrub.findings++;
 	}
 	if (v)

@@ -282,7 +282,7 @@ static void tend_scrubbers(struct kv_node *n, const struct kv_time *t)
 		f.status = &status;
 		f.interval_ns = s->record.number || is_settled ? interval : 0;
 		f.may_check = !taken || kv_scrub_awaits_repair(&s->record);
-		c = status.level >= KV_LEVEL_SCRUB ? kv_scrubber_tick(s, &f) : NULL;
+		c = kv_has(status.level, KV_FEATURE_SCRUB) ? kv_scrubber_tick(s, &f) : NULL;
 		if (c) {
 			kv_scrub_command_encode(&b, c);
 			buf_must(&b);
@@ -446,7 +446,7 @@ static int take_requests(struct kv_node *n, struct slice body)
 		if (d.err || !g || !g->scrub.scrubber)
 			continue;
 		kv_replica_status(g->replica, now, &s);
-		if (s.level < KV_LEVEL_SCRUB)
+		if (!kv_has(s.level, KV_FEATURE_SCRUB))
 			return ERR_LEVEL;
 		kv_scrubber_request(g->scrub.scrubber, number);
 		tend_at(n, now);

@@ -373,7 +373,7 @@ static void ask_for_comparison(struct node_group *g, uint64_t now_ns)
 /* Older versions refuse a directory with this mark, so they never meet or outdate a tally. */
 static bool may_count(const struct kv_node *n)
 {
-	return n->dir.level >= KV_LEVEL_5;
+	return kv__has(n, KV_FEATURE_TALLIES);
 }
 
 void kv__tally_tend(struct kv_node *n)

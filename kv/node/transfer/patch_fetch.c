@@ -25,7 +25,7 @@ bool kv__patch_trusts(const struct node_group *g)
 
 bool kv__patch_takes(const struct node_group *g)
 {
-	return g->node->dir.level >= KV_LEVEL_5 && kv__patch_trusts(g) &&
+	return kv__has(g->node, KV_FEATURE_PATCHES) && kv__patch_trusts(g) &&
 	       engine_has_tally(kv_apply_engine(g->apply));
 }
 

@@ -369,7 +369,7 @@ static uint64_t rest_after(const struct node_group *g, int err)
 {
 	bool full = err == ERR_NOSPACE && !is_learner(g);
 
-	return full && g->node->dir.level < KV_LEVEL_CLAIMS ? REST_FULL_NS : REST_NS;
+	return full && !kv__has(g->node, KV_FEATURE_QUICK_RETRIES) ? REST_FULL_NS : REST_NS;
 }
 
 static void fetch_main(void *arg)
@@ -509,7 +509,7 @@ bool kv__learner_lacks_log(const struct node_group *g)
 	uint64_t now = env_mono_ns(n->env);
 	struct paxos_status s;
 
-	if (n->dir.level < KV_LEVEL_5 || n->roster.groups[g->id].move != KV_MOVE_COPYING ||
+	if (!kv__has(n, KV_FEATURE_EARLY_COPIES) || n->roster.groups[g->id].move != KV_MOVE_COPYING ||
 	    !is_learner(g))
 		return false;
 	kv_replica_status(g->replica, now, &s);

@@ -388,7 +388,7 @@ static bool merge(const struct plan *p, bool may_move, struct kv_step *out)
 bool plan__balance_shards(const struct plan *p, struct kv_step *out)
 {
 	if (!p->roster->reshaped &&
-	    kv_survey_level(p->survey, p->roster, KV_LEVEL_ROSTER) < KV_LEVEL_SHARDS)
+	    !kv_has(kv_survey_level(p->survey, p->roster, KV_LEVEL_ROSTER), KV_FEATURE_SHARDS))
 		return false;
 	if (count_usable(p) == 1) /* a move would relieve no disk and no processor */
 		return fill(p, out) || (p->roster->reshaped && merge(p, false, out));

@@ -218,10 +218,9 @@ static int grant(struct access_args *a)
 	struct kv_access_request q = {.op = KV_ACCESS_GRANT, .lifetime_s = (uint32_t)a->lifetime_s};
 	int rc = access_need_closed(a);
 
-	if (rc == CLI_OK && q.lifetime_s &&
-	    kv_survey_target(&a->census->survey, &a->census->roster) < KV_LEVEL_5)
+	if (rc == CLI_OK && q.lifetime_s && !census_has(a->census, KV_FEATURE_EXPIRY))
 		rc = cli_error(CLI_FAILED, "--expires needs level %u: see `paxfs upgrade`",
-			       KV_LEVEL_5);
+			       KV_LEVEL_EXPIRY);
 	if (rc == CLI_OK)
 		rc = a->make_key ? grant_key_file(a, &q) : grant_token(a, &q);
 	kv_access_release(&q.with);

@@ -300,9 +300,11 @@ static int rotate(struct access_args *a)
 
 	if (rc != CLI_OK)
 		return rc;
-	if (census_level(a->census) < KV_LEVEL_5)
-		return cli_error(CLI_FAILED, "a new key needs level 5: upgrade all nodes, then run "
-					     "`paxfs upgrade --finish`");
+	if (!kv_has(census_level(a->census), KV_FEATURE_ROTATION)) { /* every node needs the mark */
+		struct msg m;
+
+		return cli_error(kv_feature_refuse(KV_FEATURE_ROTATION, CLI_FAILED, &m), "%s", m.text);
+	}
 	x = mem_must_alloc(sizeof(*x));
 	x->args = a;
 	x->out = a->options.json ? stderr : stdout;

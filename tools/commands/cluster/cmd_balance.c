@@ -109,7 +109,7 @@ static void tell_limits(const struct census *c, struct msg *m)
 	}
 	if (r->level == 1)
 		msg_add(m, "; moves need `paxfs upgrade --finish`");
-	else if (census_level(c) < KV_LEVEL_SHARDS)
+	else if (!census_has(c, KV_FEATURE_SHARDS))
 		msg_add(m, "; shards change only after `paxfs upgrade --finish`");
 	if (!r->balance)
 		msg_add(m, "; the balancer is off, except for repairs");

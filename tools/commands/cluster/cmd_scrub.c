@@ -304,7 +304,7 @@ static int run(struct steering *s)
 	struct scrubbing *x;
 	int rc;
 
-	if (census_level(s->census) < KV_LEVEL_SCRUB)
+	if (!census_has(s->census, KV_FEATURE_SCRUB))
 		return cli_error(CLI_FAILED, "scrub: %s", err_text(ERR_LEVEL));
 	x = s->ctx = mem_must_alloc(sizeof(*x));
 	x->count = s->census->roster.group_count;

@@ -150,7 +150,7 @@ static int run(struct steering *s)
 			msg_add(&m, "; node %u runs an older paxfs: restart it with this one", id);
 	if (level < KV_LEVEL)
 		msg_add(&m, ". Level %u enables %s. Check your data first: see `paxfs upgrade --help`",
-			KV_LEVEL, census_upgrade_gain(level));
+			KV_LEVEL, kv_features_above(level, &(struct msg){0}));
 	nodes = list_nodes(c, prints);
 	rc = steering_tell(s,
 			   json_pack("{s:i, s:i, s:b, s:o, s:o?}", "level", (int)level,

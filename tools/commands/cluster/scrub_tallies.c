@@ -77,7 +77,7 @@ json_t *scrub_tallies(struct steering *s)
 	int copies, counted = 0, trusted = 0;
 	struct tallies *x;
 
-	if (census_level(s->census) < KV_LEVEL_5)
+	if (!census_has(s->census, KV_FEATURE_TALLY_VOTES))
 		return NULL;
 	x = tallies_new(s);
 	copies = (int)x->count;
@@ -171,7 +171,7 @@ int scrub_recount(struct steering *s)
 	struct tallies *x;
 	int rc;
 
-	if (census_level(s->census) < KV_LEVEL_5)
+	if (!census_has(s->census, KV_FEATURE_TALLY_VOTES))
 		return cli_error(CLI_FAILED, "scrub --recount: %s", err_text(ERR_LEVEL));
 	x = s->ctx = tallies_new(s);
 	rc = begin(s, x);

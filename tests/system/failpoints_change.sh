@@ -14,7 +14,7 @@ test_upgrades() {
 		for n in 1 2 3; do PAXFS_FAILPOINT=$point serve $n --id $n; done
 		reviving store_create --groups 2 --timeout 60
 		reviving soon all_answer
-		reviving soon holds upgrade '.level == 5'
+		reviving soon holds upgrade ".level == $NEWEST_LEVEL"
 		hit "$point"
 		note "$point: $(deaths "$point") died"
 		for n in 1 2 3; do node_kill $n; done

@@ -60,7 +60,7 @@ upgrades_from() { # upgrades_from LEVEL: of a stopped store
 	up >"$T/said"
 	grep 'upgrade --finish' "$T/said"
 	"$PAXFS" upgrade --endpoints "$(store_endpoints)" | grep "^level $1 is in force"
-	"$PAXFS" upgrade --finish --endpoints "$(store_endpoints)" | grep '^level 5 is in force'
+	"$PAXFS" upgrade --finish --endpoints "$(store_endpoints)" | grep "^level $NEWEST_LEVEL is in force"
 }
 opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no others
 	unpack "$1"

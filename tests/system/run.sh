@@ -34,7 +34,7 @@ declare -A cases=()
 if [ "$*" = --quick ]; then
 	# `make test` builds no releases, so a case that needs one must fail in every tree.
 	export RELEASES_DIR=/no-releases-for-quick.list
-	unset OLD LAST LEVEL3 LEVEL4
+	unset OLD LAST LEVEL3 LEVEL4 LEVEL5
 	set --
 	while read -r name only; do
 		set -- "$@" "$name"

@@ -1,8 +1,8 @@
 #!/bin/bash
 # Nodes, mounts and commands of earlier releases beside those of this tree: the nodes are replaced one by one,
 # and back again, under load on a mount of each version. Then the upgrade is finished and the store closed.
-# Stores of a release grow. Runs the builds of `make releases`, unless OLD (level 1), LAST (level 2), LEVEL3 and
-# LEVEL4 name binaries.
+# Stores of a release grow. Runs the builds of `make releases`, unless OLD (level 1), LAST (level 2), LEVEL3,
+# LEVEL4 and LEVEL5 name binaries.
 # shellcheck source=tests/system/space_lib.sh
 . "$(dirname "$0")/space_lib.sh"
 
@@ -101,7 +101,7 @@ test_finish_without_a_dead_node() {
 	for node in 1 2; do restart $node "$PAXFS"; done
 	kill_node 3
 	exits 1 'add --without 3' px upgrade --finish
-	exits 0 'level 5 is in force' px upgrade --finish --without 3 -t 60
+	exits 0 "level $NEWEST_LEVEL is in force" px upgrade --finish --without 3 -t 60
 	opened=$(tcp_opens)
 	PAXFS=$OLD serve 3 --listen "${EP##*,}"
 	until_true 30 grep -q 'node 3 .*missed the upgrade' "$T/data/n1.log"
@@ -190,7 +190,7 @@ test_grant_and_revoke_under_load() {
 	if sed '$d' "$T/fsck" | grep -v 'since its mount died\|locks of mounts that ended'; then false; fi
 }
 
-# ---- from level 2 to level 5 ----
+# ---- from level 2 to the newest ----
 
 afresh() {
 	unmount_quietly "$MNT2"
@@ -253,7 +253,7 @@ test_level_2_stays_until_it_is_asked() {
 	roll "$PAXFS" 2 3
 	px init --endpoints "$EP"
 	exits 0 'level 2 is in force' "$LAST" upgrade --finish
-	exits 0 'level 2 is in force.*goes +to +level +5' px upgrade --check
+	exits 0 "level 2 is in force.*goes +to +level +$NEWEST_LEVEL" px upgrade --check
 	holds status ".upgrade | test(\"$unfinished\")"
 	exits 0 "$unfinished" px local up --data "$T/data"
 	exits 1 'upgrade --finish' many_files large 2000
@@ -270,28 +270,28 @@ test_back_to_level_2_nodes() {
 	roll "$LAST" 1 2 3
 	all_agree
 }
-test_level_5_cuts_off_a_node_that_was_dead() {
+test_the_newest_level_cuts_off_a_node_that_was_dead() {
 	endpoints
 	roll "$PAXFS" 1 2
 	kill_node 3
 	exits 1 'add --without 3' px upgrade --finish
-	exits 0 'level 5 is in force' px upgrade --finish --without 3 -t 60
+	exits 0 "level $NEWEST_LEVEL is in force" px upgrade --finish --without 3 -t 60
 	"$LAST" local up --data "$T/data"
 	[ "/proc/$(node_pid 3)/exe" -ef "$LAST" ]
 	many_files large 2000
 	has_files large 2000
 	until_true 30 grep -q 'node 3 has missed the upgrade' "$T/data/n1.log"
 	exits 1 'restart node 3 with a newer paxfs' px status
-	exits 0 'level 5 is in force.*node +3 +runs' px upgrade
+	exits 0 "level $NEWEST_LEVEL is in force.*node +3 +runs" px upgrade
 	holds health 'any(.findings[]; .trouble == "versions" and .node == 3)'
-	exits 1 'cannot join.*level 5' "$LAST" node --join "${EP%%,*}" --listen "$(at 5)" --data "$T/late"
+	exits 1 "cannot join.*level $NEWEST_LEVEL" "$LAST" node --join "${EP%%,*}" --listen "$(at 5)" --data "$T/late"
 	roll "$PAXFS" 3
-	until_true 30 grep -q 'marked for level 5' "$T/data/n3.log"
+	until_true 30 grep -q "marked for level $NEWEST_LEVEL" "$T/data/n3.log"
 	kill_node 3
-	exits 1 'needs a newer paxfs, of level 5' timeout 20 "$LAST" node --listen "${EP##*,}" --data "$T/data/n3"
+	exits 1 "needs a newer paxfs, of level $NEWEST_LEVEL" timeout 20 "$LAST" node --listen "${EP##*,}" --data "$T/data/n3"
 	restart_nodes
 }
-test_level_2_programs_use_level_5() {
+test_level_2_programs_use_the_newest() {
 	endpoints
 	[ "/proc/$(mount_pid)/exe" -ef "$LAST" ]
 	all_agree
@@ -306,7 +306,7 @@ test_level_2_programs_use_level_5() {
 	kill_node 2
 	kill_node 3
 	"$LAST" rescue --dead 2,3 --yes
-	holds upgrade '.level == 5'
+	holds upgrade ".level == $NEWEST_LEVEL"
 }
 
 # ---- stores as the release of level 1 may leave them ----
@@ -337,7 +337,7 @@ test_killed_with_prepared_transactions() {
 	kill_node 1
 	kill_node 2
 	restart_nodes
-	exits 0 'level 5 is in force' px upgrade --finish -t 60
+	exits 0 "level $NEWEST_LEVEL is in force" px upgrade --finish -t 60
 	load_stop 1
 	grows
 	judge "killed in doubt:"
@@ -467,7 +467,7 @@ test_an_old_leader_overfills_a_new_node_which_stays() {
 	"$LEVEL3" fsck
 }
 
-# ---- from level 3 to level 5 ----
+# ---- from level 3 to the newest ----
 
 fsync_mount() { mkdir -p "$T/mnt3" && px mount -o cache=fsync "$EP" "$T/mnt3"; }
 refuses_cache_fsync() {
@@ -488,30 +488,30 @@ test_level_3_rolls_forth_and_back() {
 	roll "$PAXFS" 2 3
 	refuses_cache_fsync
 	exits 0 'level 3 is in force' "$LEVEL3" upgrade --finish
-	exits 0 'level 3 is in force.*goes +to +level +5.*cache=fsync' px upgrade --check
-	holds status '.upgrade | test("level 3 of 5.*enables cache=fsync")'
+	exits 0 "level 3 is in force.*goes +to +level +$NEWEST_LEVEL.*cache=fsync" px upgrade --check
+	holds status '.upgrade | test("level 3 of .*enables cache=fsync")'
 	px snapshot create early
 	exits 1 'upgrade +--finish' px snapshot schedule --weekly 1
 	px groups add
 	roll "$LEVEL3" 1 2 3
 	all_agree
 }
-test_level_5_cuts_off_a_node_of_level_3() {
+test_the_newest_level_cuts_off_a_node_of_level_3() {
 	endpoints
 	roll "$PAXFS" 1 2
 	kill_node 3
-	exits 0 'level 5 is in force' px upgrade --finish --without 3 -t 60
+	exits 0 "level $NEWEST_LEVEL is in force" px upgrade --finish --without 3 -t 60
 	"$LEVEL3" local up --data "$T/data"
 	until_true 30 grep -q 'node 3 has missed the upgrade' "$T/data/n1.log"
 	exits 1 'restart node 3 with a newer paxfs' px status
-	exits 1 'cannot join.*level 5' "$LEVEL3" node --join "${EP%%,*}" --listen "$(at 5)" --data "$T/late3"
+	exits 1 "cannot join.*level $NEWEST_LEVEL" "$LEVEL3" node --join "${EP%%,*}" --listen "$(at 5)" --data "$T/late3"
 	kill_node 2
 	exits 1 'node 3 runs an older paxfs' px rescue --dead 2 --yes
 	exits 1 'not supported' "$LEVEL3" rescue --dead 2 --yes
 	roll "$PAXFS" 3
-	until_true 30 grep -q 'marked for level 5' "$T/data/n3.log"
+	until_true 30 grep -q "marked for level $NEWEST_LEVEL" "$T/data/n3.log"
 	kill_node 3
-	exits 1 'needs a newer paxfs, of level 5' timeout 20 "$LEVEL3" node --listen "${EP##*,}" --data "$T/data/n3"
+	exits 1 "needs a newer paxfs, of level $NEWEST_LEVEL" timeout 20 "$LEVEL3" node --listen "${EP##*,}" --data "$T/data/n3"
 	restart_nodes
 	users_stop "$MNT"
 }
@@ -526,7 +526,7 @@ test_releases_see_each_call_under_a_claim() {
 	endpoints
 	fsync_mount
 	mkdir -p "$T/mnt4"
-	for release in "$OLD" "$LAST" "$LEVEL3" "$LEVEL4"; do
+	for release in "$OLD" "$LAST" "$LEVEL3" "$LEVEL4" "$LEVEL5"; do
 		"$release" mount "$EP" "$T/mnt4"
 		for reader in mount command; do # a directory that was wanted is not claimed again so soon
 			dir=claimed$SRANDOM
@@ -588,7 +588,7 @@ test_releases_tell_who_holds_a_claim() {
 	grep -x last "$T/read"
 	umount "$T/mnt3"
 }
-test_level_3_programs_use_level_5() {
+test_level_3_programs_use_the_newest() {
 	endpoints
 	[ "/proc/$(mount_pid)/exe" -ef "$LEVEL3" ]
 	px snapshot schedule --weekly 1 --publish
@@ -599,7 +599,7 @@ test_level_3_programs_use_level_5() {
 		# shellcheck disable=SC2086 # it has words
 		until_true 30 "$LEVEL3" $command
 	done
-	soon holds upgrade '.level == 5' # also in the new group
+	soon holds upgrade ".level == $NEWEST_LEVEL" # also in the new group
 	PAXFS=$LEVEL3 soon holds health '.status != "critical"'
 	all_agree
 	same_and_clean
@@ -607,10 +607,10 @@ test_level_3_programs_use_level_5() {
 	kill_node 2
 	kill_node 3
 	"$LEVEL3" rescue --dead 2,3 --yes
-	holds upgrade '.level == 5'
+	holds upgrade ".level == $NEWEST_LEVEL"
 }
 
-# ---- from level 4 to level 5 ----
+# ---- from level 4 to the newest ----
 
 test_level_4_rolls_forth_and_back() {
 	afresh
@@ -629,7 +629,7 @@ test_level_4_rolls_forth_and_back() {
 	px scrub --wait
 	roll "$PAXFS" 2 3
 	exits 0 'level 4 is in force' "$LEVEL4" upgrade --finish
-	holds status '.upgrade | test("level 4 of 5.*full volumes.*upgrade --help")'
+	holds status '.upgrade | test("level 4 of .*full volumes.*upgrade --help")'
 	exits 0 'Check your data first' px upgrade
 	px groups add
 	exits 1 'upgrade' px scrub --recount
@@ -637,18 +637,18 @@ test_level_4_rolls_forth_and_back() {
 	all_agree
 	"$LEVEL4" scrub --wait
 }
-test_level_5_cuts_off_a_node_of_level_4() {
+test_the_newest_level_cuts_off_a_node_of_level_4() {
 	endpoints
 	roll "$PAXFS" 1 2
 	kill_node 3
-	exits 0 'level 5 is in force' px upgrade --finish --without 3 -t 60
+	exits 0 "level $NEWEST_LEVEL is in force" px upgrade --finish --without 3 -t 60
 	"$LEVEL4" local up --data "$T/data"
 	until_true 30 grep -q 'node 3 has missed the upgrade' "$T/data/n1.log"
 	exits 1 'restart node 3 with a newer paxfs' px status
 	roll "$PAXFS" 3
-	until_true 30 grep -q 'marked for level 5' "$T/data/n3.log"
+	until_true 30 grep -q "marked for level $NEWEST_LEVEL" "$T/data/n3.log"
 	kill_node 3
-	exits 1 'needs a newer paxfs, of level 5' timeout 20 "$LEVEL4" node --listen "${EP##*,}" --data "$T/data/n3"
+	exits 1 "needs a newer paxfs, of level $NEWEST_LEVEL" timeout 20 "$LEVEL4" node --listen "${EP##*,}" --data "$T/data/n3"
 	restart_nodes
 	soon tallies_are_confirmed
 	exits 0 '^12 of 12 copies counted; no tally has changed' px scrub --recount
@@ -659,7 +659,7 @@ log_is_cut_behind() { # log_is_cut_behind SLOT: writes some more to group 1
 	px bench -c 16 -s 30000 -k 200 -d 2
 	holds status "[.nodes[].groups[]? | select(.group == 1).log_start | tonumber] | min > $1 + 1"
 }
-test_level_5_gives_a_restarted_node_a_patch() {
+test_the_newest_level_gives_a_restarted_node_a_patch() {
 	local slot lines
 	endpoints
 	kill_node 3
@@ -674,7 +674,7 @@ test_level_5_gives_a_restarted_node_a_patch() {
 	if grep 'snapshot of slot' "$T/since"; then return 1; fi
 	soon tallies_are_confirmed
 }
-test_level_4_programs_use_level_5() {
+test_level_4_programs_use_the_newest() {
 	endpoints
 	[ "/proc/$(mount_pid)/exe" -ef "$LEVEL4" ]
 	for command in status nodes groups shards access upgrade locks clients slow scrub 'volume ls' 'snapshot create late'; do
@@ -682,11 +682,96 @@ test_level_4_programs_use_level_5() {
 		until_true 30 "$LEVEL4" $command
 	done
 	PAXFS=$LEVEL4 holds nodes 'all(.nodes[]; .disk_writable_bytes > 0)'
-	PAXFS=$LEVEL4 holds upgrade '.level == 5'
+	PAXFS=$LEVEL4 holds upgrade ".level == $NEWEST_LEVEL"
 	PAXFS=$LEVEL4 soon holds health '.status != "critical"'
 	cmp "$T/random" "$MNT/volume/kept"
 	all_agree
 	same_and_clean
 	"$LEVEL4" fsck
+}
+
+# ---- from level 5 to level 6 ----
+
+no_node_doubts_its_data() {
+	if grep -E 'AMNESIA|in its tally|tallies .* differ|replica is damaged' "$T"/data/n?.log; then return 1; fi
+	soon holds health '.status != "critical"'
+}
+test_level_5_rolls_forth_and_back() {
+	afresh
+	PAXFS=$LEVEL5 store_up 3 2
+	MOUNT_OPTIONS=cache=fsync second_mount
+	head -c 1M /dev/urandom >"$T/random"
+	mkdir "$MNT/d"
+	users_start "$MNT" "$MNT2"
+	roll "$PAXFS" 1
+	exits 1 'node 2 runs an older paxfs' px upgrade --finish
+	for leader in 1 2; do
+		lead_all $leader
+		px scrub --wait
+	done
+	all_agree
+	roll "$PAXFS" 2 3
+	exits 0 'level 5 is in force' "$LEVEL5" upgrade --finish
+	holds status '.upgrade | test("level 5 of 6.*forked histories")'
+	px groups add
+	px scrub --wait
+	kill_node 1 # the release must also read what a crash has left
+	"$LEVEL5" local up --data "$T/data"
+	soon all_serving
+	roll "$LEVEL5" 2 3
+	all_agree
+	"$LEVEL5" scrub --wait
+	no_node_doubts_its_data
+}
+test_level_6_arrives_under_load() {
+	endpoints
+	roll "$PAXFS" 1 2
+	kill_node 3
+	exits 0 'level 6 is in force' px upgrade --finish --without 3 -t 60
+	"$LEVEL5" local up --data "$T/data"
+	until_true 30 grep -q 'node 3 has missed the upgrade' "$T/data/n1.log"
+	exits 1 'restart node 3 with a newer paxfs' px status
+	roll "$PAXFS" 3
+	until_true 30 grep -q 'marked for level 6' "$T/data/n3.log"
+	kill_node 3
+	exits 1 'needs a newer paxfs, of level 6' timeout 20 "$LEVEL5" node --listen "${EP##*,}" --data "$T/data/n3"
+	restart_nodes
+	soon all_serving
+	lead_all 3
+	px scrub --wait
+	no_node_doubts_its_data
+}
+test_level_5_programs_use_level_6() {
+	endpoints
+	[ "/proc/$(server_of "$(mount_pid)")/exe" -ef "$LEVEL5" ]
+	for command in status nodes groups shards access upgrade locks clients slow 'scrub --wait' 'snapshot create late'; do
+		# shellcheck disable=SC2086 # it has words
+		until_true 30 "$LEVEL5" $command
+	done
+	PAXFS=$LEVEL5 holds upgrade '.level == 6'
+	PAXFS=$LEVEL5 soon holds health '.status != "critical"'
+	all_agree
+}
+test_a_mount_of_level_5_is_taken_over_under_load() {
+	endpoints
+	exec 7>"$MNT/locked"
+	flock 7
+	px mount --upgrade "$MNT"
+	[ "/proc/$(server_of "$(mount_pid)")/exe" -ef "$PAXFS" ]
+	if flock -n "$MNT2/locked" true; then die "the lock is lost"; fi
+	echo held >&7
+	exec 7>&-
+	all_agree
+	users_stop "$MNT"
+	same_and_clean
+	"$LEVEL5" fsck
+}
+test_a_command_of_level_5_rescues_level_6() {
+	endpoints
+	kill_node 2
+	kill_node 3
+	"$LEVEL5" rescue --dead 2,3 --yes
+	holds upgrade '.level == 6'
+	no_node_doubts_its_data
 }
 run_tests

@@ -41,6 +41,7 @@ enum kv_level_source {
 	X(EXPIRY, 5, MARK, "--expires", false)                                                     \
 	X(QUOTA_VERDICTS, 5, MARK, "overwrites in full volumes", true)                             \
 	X(SPACE_VERDICTS, 5, EPOCH, "overwrites in a full store", false)                           \
+	X(KEPT_COPIES, 6, PROGRAM, "discarding a copy", false)                                     \
 	X(HISTORIES, 6, EPOCH, "detection of forked histories", true)
 
 #define X(name, level, source, text, advertised) KV_FEATURE_##name,

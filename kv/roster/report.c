@@ -3,6 +3,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 
+#define TAG_DOUBT 6u /* a small number is its own code */
+
 static void encode_group(struct buf *out, const struct kv_group_report *g)
 {
 	enc_u64(out, g->holds);
@@ -116,18 +118,55 @@ bool kv_is_plain_name(const char *text)
 	return text[0] && strlen(text) < KV_LABEL_SIZE;
 }
 
+/* Only groups with something to say have an entry. Its tag begins neither an account nor a name, so
+ * version 0.5 stops reading there. */
+static void encode_doubts(struct buf *out, const struct kv_report *r)
+{
+	for (uint32_t i = 0; kv_has(r->level, KV_FEATURE_KEPT_COPIES) && i < r->group_count; i++) {
+		const struct kv_group_report *g = &r->groups[i];
+
+		if (!g->kept && !g->forked && !g->unconfirmed)
+			continue;
+		enc_u64(out, TAG_DOUBT);
+		enc_u64(out, i);
+		enc_u64(out, g->kept);
+		enc_bool(out, g->forked);
+		enc_bool(out, g->unconfirmed);
+	}
+}
+
+static bool is_at_doubt(struct dec *d, const struct kv_report *r)
+{
+	return kv_has(r->level, KV_FEATURE_KEPT_COPIES) && r->group_count > 0 && !d->err &&
+	       dec_rest(d).len > 0 && dec_rest(d).p[0] == TAG_DOUBT;
+}
+
+static void decode_doubts(struct dec *d, struct kv_report *r)
+{
+	while (is_at_doubt(d, r)) {
+		struct kv_group_report *g;
+
+		(void)dec_u64(d);
+		g = &r->groups[dec_u64_max(d, r->group_count - 1)];
+		g->kept = (uint32_t)dec_u64_max(d, NODES_MAX - 1);
+		g->forked = dec_bool(d);
+		g->unconfirmed = dec_bool(d);
+	}
+}
+
 /* The optional fields. A later level may append others, also in place of absent ones. */
 static int decode_tail(struct dec *d, struct kv_report *r)
 {
-	if (kv_has(r->level, KV_FEATURE_MARKS) && dec_rest(d).len > 0)
+	if (kv_has(r->level, KV_FEATURE_MARKS) && dec_rest(d).len > 0 && !is_at_doubt(d, r))
 		kv_account_decode(d, &r->account);
-	if (r->account.known && dec_rest(d).len > 0) {
+	if (r->account.known && dec_rest(d).len > 0 && !is_at_doubt(d, r)) {
 		dec_text(d, r->machine, sizeof(r->machine));
 		if (d->err || !kv_is_plain_name(r->machine)) {
 			r->machine[0] = '\0';
 			dec_fail(d);
 		}
 	}
+	decode_doubts(d, r);
 	return r->level > KV_LEVEL ? 0 : dec_end(d);
 }
 
@@ -163,6 +202,7 @@ void kv_report_encode(struct buf *out, const struct kv_report *r)
 		kv_account_encode(out, &r->account);
 	if (r->account.known && r->machine[0])
 		enc_str(out, r->machine);
+	encode_doubts(out, r);
 }
 
 int kv_report_decode(struct slice in, struct kv_report *out)

@@ -1,6 +1,7 @@
 /* What each request does to the roster, or why it is refused. */
 #include "base/err.h"
 #include "kv/roster/access_rules.h"
+#include "kv/roster/kept.h"
 #include "kv/roster/plan/plan.h"
 #include "kv/roster/rotation.h"
 #include "kv/roster/steer.h"
@@ -214,6 +215,8 @@ static int check_target(const struct request *x, const struct kv_roster_group *g
 	}
 	if (2 * up <= target->count)
 		return msg_set(x->m, ERR_CONDITION, "no majority of these nodes answers: choose others");
+	if (kv_kept_bars(x->survey, x->roster, x->q->group, target))
+		return kv_kept_check(x->survey, x->roster, x->q->group, target, x->m);
 	return 0;
 }
 

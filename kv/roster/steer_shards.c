@@ -1,5 +1,6 @@
 /* Requests that change the shard map. Each may be repeated, and finds its work done then. */
 #include "base/err.h"
+#include "kv/roster/kept.h"
 #include "kv/roster/plan/plan.h"
 #include "kv/roster/steer.h"
 
@@ -84,6 +85,8 @@ static int begin_move(const struct request *x, uint32_t from, uint32_t target, u
 			      target, target);
 	if (!err)
 		err = kv_plan_check_shard(x->roster, x->survey, i, target, x->m);
+	if (!err)
+		err = kv_kept_check(x->survey, x->roster, x->roster->shards[i].group, NULL, x->m);
 	if (err)
 		return err;
 	kv_roster_begin_shard_move(x->roster, i, target)->joins = joins;

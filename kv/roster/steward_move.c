@@ -1,4 +1,5 @@
 /* A group's way to other members, or to another leader. roster.h has the states. */
+#include "kv/roster/kept.h"
 #include "kv/roster/plan/plan.h"
 #include "kv/roster/steward_internal.h"
 
@@ -135,7 +136,12 @@ static bool is_hopeless(struct kv_steward *s, const struct kv_roster *next, uint
 {
 	const struct kv_roster_group *g = &next->groups[group];
 	uint32_t lost = 0;
+	struct msg m;
 
+	if (kv_kept_check(&s->survey, next, group, &g->target, &m) == ERR_CONDITION) {
+		steward__note(s, "group=%u: the move is undone: %s", group, m.text);
+		return true;
+	}
 	for (uint32_t i = 0; i < g->target.count; i++) {
 		uint32_t id = g->target.ids[i];
 		const struct kv_roster_node *n = kv_roster_node(next, id);
@@ -214,7 +220,8 @@ void steward__drive(struct kv_steward *s, struct kv_roster *next, uint32_t group
 		g->move = KV_MOVE_UNDOING;
 		rest(s, group);
 	} else if (g->move == KV_MOVE_COPYING) {
-		steward__order_change(s, group, &g->target);
+		if (kv_kept_check(&s->survey, next, group, &g->target, NULL) == 0)
+			steward__order_change(s, group, &g->target);
 	} else if (g->move == KV_MOVE_UNDOING ||
 		   (g->move == KV_MOVE_STEADY && steward__lags(s, group))) {
 		steward__order_change(s, group, &g->members);

@@ -91,6 +91,7 @@ struct plan {
 	bool silence;			   /* an active node does not answer */
 	bool mixed;			   /* a node answers that knows no machines */
 	bool blind;			   /* it leads meta: its steps are to be foreseen */
+	bool skips_waits;		   /* all tallies count as confirmed */
 	uint32_t dead;			   /* the dead node that moves under way replace; or 0 */
 };
 

@@ -310,6 +310,7 @@ static void keep_a_leader(struct plan_group *g)
 void plan__skip_waits(struct plan *p)
 {
 	p->dead = 0;
+	p->skips_waits = true;
 	for (struct plan_node *n = p->nodes; n < p->nodes_end; n++)
 		n->transfers = 0;
 	for (struct plan_group *g = p->groups; g < p->groups_end; g++) {

@@ -2,6 +2,7 @@
  * New subtrees and stripes are hashed over all places, so the span is its share of future work. */
 #include "base/check.h"
 #include "base/env.h"
+#include "kv/roster/kept.h"
 #include "kv/roster/plan/plan_internal.h"
 
 #define LARGE_BYTES  (16.0 * 1024 * PLAN_MIB) /* a replica of this size moves in minutes */
@@ -75,6 +76,9 @@ static bool move(const struct plan *p, const struct plan_shard *piece, const str
 		 struct kv_step *out)
 {
 	if (to->shunned || plan__lacks_room(p, to, piece->has[PLAN_BYTES]))
+		return false;
+	if (p->skips_waits ? kv_kept_node(p->survey, p->roster, piece->group) != 0
+			   : kv_kept_check(p->survey, p->roster, piece->group, NULL, NULL) != 0)
 		return false;
 	*out = (struct kv_step){.kind = KV_STEP_MOVE,
 				.group = piece->group,

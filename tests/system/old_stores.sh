@@ -76,6 +76,7 @@ opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no other
 	same_tree "$1"
 	[ "$3" -lt 3 ] || has_its_past
 	[ "$3" -lt 4 ] || until_true 20 has_its_volume
+	[ "$3" -lt 5 ] || "$PAXFS" scrub --recount | grep 'no tally has changed'
 	mixes_blobs_and_cells "$3"
 	"$PAXFS" local down --data "$T/data"
 	rm -rf "$T/data"
@@ -86,4 +87,5 @@ test_format2() { opens_whole format2 '' 1; }
 test_level2() { opens_whole level2 '' 2; }
 test_level3() { opens_whole level3 '' 3; }
 test_level4() { opens_whole level4 '' 4; }
+test_level5() { opens_whole level5 '' 5; }
 run_tests

@@ -20,6 +20,10 @@
 __asm__(".pushsection .rodata\nstate1: .incbin \"tests/stores/mount1.state\"\nstate1_end:\n.popsection");
 extern const uint8_t state1[] __attribute__((visibility("hidden")));
 extern const uint8_t state1_end[] __attribute__((visibility("hidden")));
+__asm__(".pushsection .rodata\nstate050: .incbin \"tests/stores/mount-0.5.0.state\"\n"
+	"state050_end:\n.popsection");
+extern const uint8_t state050[] __attribute__((visibility("hidden")));
+extern const uint8_t state050_end[] __attribute__((visibility("hidden")));
 
 static const struct mount_options options = {.data_cache_mib = 4, .txn_max = 1};
 static const struct mount_config cfg = {.options = &options};
@@ -28,17 +32,27 @@ static struct mount mt;
 static struct buf saved;
 static struct slice fs_part;
 
-static void setup(void)
+static void open_state(const uint8_t *bytes, const uint8_t *end)
 {
 	int fd = memfd_create("state", MFD_CLOEXEC);
-	size_t size = (uintptr_t)state1_end - (uintptr_t)state1;
+	size_t size = (uintptr_t)end - (uintptr_t)bytes;
 
-	CHECK_U64_EQ(write(fd, state1, size), size);
+	CHECK_U64_EQ(write(fd, bytes, size), size);
 	CHECK_OK(handover_state_open(fd, &mt.state, &message));
 	memset(&mt.state->head->lock, 0, sizeof(mt.state->head->lock)); /* it is the C library's */
 	CHECK_OK(handover_state_lock(mt.state));
 	CHECK_INT_EQ(mt.state->head->phase, HANDOVER_SAVED);
 	CHECK_OK(handover_state_load(mt.state, &saved));
+}
+
+static void setup(void)
+{
+	open_state(state1, state1_end);
+}
+
+static void setup_0_5_0(void)
+{
+	open_state(state050, state050_end);
 }
 
 static void teardown(void)
@@ -120,6 +134,11 @@ static void version_1_loads(void)
 	CHECK_OK(run(check_contents));
 }
 
+static void the_state_of_0_5_0_loads(void)
+{
+	CHECK_OK(run(check_contents));
+}
+
 static void a_later_version_is_refused(void)
 {
 	saved.data[0] = MOUNT_SAVED_VERSION + 1;
@@ -176,6 +195,7 @@ static void no_damage_crashes_the_loader(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, version_1_loads),
+	CHECK_TEST_WITH(setup_0_5_0, teardown, the_state_of_0_5_0_loads),
 	CHECK_TEST_WITH(setup, teardown, a_later_version_is_refused),
 	CHECK_TEST_WITH(setup, teardown, the_checksum_finds_a_flipped_bit),
 	CHECK_TEST_WITH(setup, teardown, the_tables_must_agree),

@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
 
@@ -26,6 +27,19 @@ static int flush_for_close(fuse_req_t req, struct fs_file *f)
 	return err == ERR_INTERRUPTED ? ERR_IO : err;
 }
 
+/* The kernel sends FLUSH only if it has no error to report itself. A sync under way may have taken one. */
+static int take_write_error(struct mount_pages *p, uint64_t fh)
+{
+	int err = p->sync_err;
+
+	if (err)
+		mount__request_never_again(mount__request());
+	if (p->syncs == 0 && (err || mount__handle(p->mount, fh)->shared->write_error))
+		mount__handles_note_error(p->mount, p->ino, 0);
+	p->sync_err = 0;
+	return err;
+}
+
 /* By default every change is durable when it is answered. ENOSYS tells the kernel so, once: it goes
  * on writing mapped pages back, and never asks again, for any file of the mount. */
 void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
@@ -44,10 +58,8 @@ void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 		fuse_reply_err(req, ENOSYS);
 		return;
 	}
-	if (p && !err) {
-		err = p->sync_err;
-		p->sync_err = 0;
-	}
+	if (p && !err)
+		err = take_write_error(p, fi->fh);
 	mount__locks_flush(req, ino, fi, err);
 }
 
@@ -77,6 +89,8 @@ void mount__op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_f
 		return;
 	}
 	(void)mount__fs_of(req);
+	if (mt->cfg->options->cache_close && mt->state->head->trail.unstored)
+		mount__request_never_again(mount__request());
 	mount__reply_err(req, fs_fsync(mount__file_of(fi)));
 }
 

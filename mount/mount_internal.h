@@ -362,6 +362,7 @@ void mount__request_start(struct mount_request *r); /* takes it */
 bool mount__request_awaited(const struct mount *mt, uint64_t unique);
 struct fuse_in_header *mount__slot_request(const struct mount *mt, uint32_t slot);
 void mount__slots_adopt(struct mount *mt); /* a predecessor's; those in use stay so */
+bool mount__slot_receive(struct mount *mt); /* reads a request only into a slot; false: none */
 void mount__slot_free(struct mount *mt, uint32_t slot);
 void mount__trim_soon(struct mount *mt); /* much memory has become free */
 void mount__interrupted(struct mount *mt, struct fiber *fiber); /* by the kernel: that request */

@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "base/u64.h"
+#include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
@@ -261,6 +262,8 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 		if (!mount__view())
 			mount__mapped_write(mt, ino);
 		err = mount__write_back(w.pages, w.file, w.offset, w.data);
+		if (err && !mount__view() && !mount__handle(mt, fi->fh)->shared->write_error)
+			mount__handles_note_error(mt, ino, err);
 	} else if (fi->lock_owner != 0) {
 		err = write_direct(&w);
 	} else {

@@ -254,6 +254,18 @@ static struct mount_request *receive(struct mount *mt, int *errnum)
 	return r;
 }
 
+bool mount__slot_receive(struct mount *mt)
+{
+	int errnum;
+	struct mount_request *r = receive(mt, &errnum);
+
+	if (!r)
+		return false;
+	mem_free(r->buf.mem);
+	mem_free(r);
+	return true;
+}
+
 void mount__requests_read(void *mount)
 {
 	struct mount *mt = mount;

@@ -360,7 +360,7 @@ static void check_limits(struct anchor *a)
 	if (a->abort_ns && !is_connected(a)) {
 		finish(a, ERR_IO, "the mount has ended while it had no server");
 	} else if (a->abort_ns && a->now_ns >= a->abort_ns) {
-		give_up(a, "no server has reached the store in time");
+		give_up(a, "no server has taken it over in time");
 	} else if (a->upgrade.end_ns && a->now_ns >= a->upgrade.end_ns) {
 		if (!a->server.serving)
 			dismiss(a, &a->server);

@@ -169,6 +169,9 @@ int anchor_link_await_turn(struct anchor_link *l)
 
 void anchor_link_serving(struct anchor_link *l, const char *notice)
 {
+	if (!l || l->serves) /* a second one would complete an upgrade that has begun since */
+		return;
+	l->serves = true;
 	tell(l, ANCHOR_SERVING, notice);
 }
 

@@ -31,7 +31,7 @@ struct anchor_link {
 	struct loop_poll *poll;
 	struct env_timer look;
 	struct fiber_cond changed;
-	bool has_turn;
+	bool has_turn, serves;
 	unsigned own_signals, stops;
 };
 
@@ -43,7 +43,7 @@ void anchor_link_stop(struct anchor_link *l); /* before the loop is freed */
 /* The first server, right after mount(2). The descriptors stay the caller's. */
 void anchor_link_hold(struct anchor_link *l, int fuse_fd, int state_fd, dev_t device,
 		      uint64_t session_ns);
-/* A successor that has checked the state and reached the store. Its fiber waits until the predecessor
+/* A successor that has checked the state. Its fiber waits until the predecessor
  * has saved or died. ERR_INTERRUPTED, ERR_CLOSED: leave the mount and its state alone. */
 int anchor_link_await_turn(struct anchor_link *l);
 void anchor_link_serving(struct anchor_link *l, const char *notice);

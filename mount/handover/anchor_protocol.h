@@ -26,7 +26,7 @@ enum anchor_type {
 	/* From a server. */
 	ANCHOR_HELLO = 1,    /* [lifeline] text: its version */
 	ANCHOR_HOLD = 2,     /* [/dev/fuse, state, abort file if any] device; ns: session timeout */
-	ANCHOR_PREPARED = 3, /* it has checked the state, and reached the store */
+	ANCHOR_PREPARED = 3, /* it has checked the state; in an upgrade, it has reached the store */
 	ANCHOR_SERVING = 4,  /* text: a notice for the user who mounts */
 	ANCHOR_REFUSED = 5,  /* it serves on after PAUSE; text: why */
 	ANCHOR_SAVED = 6,    /* it has left the mount to a successor, and exits */

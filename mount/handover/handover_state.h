@@ -40,7 +40,8 @@ struct handover_handle {
 	uint32_t flags;	 /* of open(2) */
 	_Atomic uint8_t kind;
 	_Atomic uint8_t marked; /* a crash fences its inode */
-	uint8_t spare[10];
+	_Atomic uint8_t write_error; /* of a write-back: a negated code of base/err.h; or 0 */
+	uint8_t spare[9];
 };
 
 struct handover_slot {

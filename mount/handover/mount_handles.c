@@ -2,6 +2,7 @@
 #include <linux/fuse.h>
 
 #include "base/check.h"
+#include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "mount/handover/mount_takeover.h"
@@ -67,6 +68,15 @@ void mount__handles_unmark(struct mount *mt, uint64_t node)
 		unmark(mt, m, LIST_FIRST(&m->handles));
 }
 
+void mount__handles_note_error(struct mount *mt, uint64_t node, int err)
+{
+	if (err && err != ERR_NOSPACE && err != ERR_QUOTA)
+		err = ERR_IO;
+	for (struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;)
+		if (h->shared->node == node)
+			h->shared->write_error = (uint8_t)-err;
+}
+
 /* ---- the table ---- */
 
 static void adopt_chunk(struct mount *mt)
@@ -125,6 +135,7 @@ uint64_t mount__handle_new(const struct mount_request *r, enum handover_kind kin
 	h->shared->opener = ((const struct fuse_in_header *)r->buf.mem)->unique;
 	h->shared->flags = (uint32_t)flags;
 	h->shared->marked = false;
+	h->shared->write_error = 0;
 	h->shared->kind = (uint8_t)kind; /* last, because it makes the entry count */
 	return h->fh;
 }

@@ -275,6 +275,8 @@ void mount__pause_begin(void *mount, bool force)
 	mt->pause.force = force;
 	if (mt->stopping)
 		anchor_link_refuse(mt->cfg->anchor, "the mount is ending");
+	else if (!mt->mounted)
+		anchor_link_refuse(mt->cfg->anchor, "the mount waits for the store");
 	else if (mt->pause.fiber.count == 0 &&
 		 fiber_group_start(&mt->pause.fiber, loop_fibers(mt->loop), pause_main, mt) != 0)
 		anchor_link_refuse(mt->cfg->anchor, err_text(ERR_NOMEM));

@@ -13,8 +13,6 @@
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
-#define AGAIN_NS (100 * NS_PER_MS)
-
 /* NOLINTNEXTLINE(bugprone-macro-parentheses): h is the name of a new variable */
 #define EACH_HANDLE(h, mt) for (struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;)
 
@@ -59,7 +57,14 @@ static bool is_awaited(const struct mount *mt, const struct fuse_in_header *in)
 	return in->opcode != FUSE_INTERRUPT && mount__request_awaited(mt, in->unique);
 }
 
-static void survey_requests(struct mount *mt)
+/* Also the dead server's own close may take this error from the kernel. */
+static void lose_write_back(struct mount *mt, uint64_t fh)
+{
+	mount__handle_mark(mt, fh);
+	mount__handles_note_error(mt, mount__handle(mt, fh)->shared->node, ERR_IO);
+}
+
+void mount__recover_survey(struct mount *mt)
 {
 	for (uint32_t i = 0; i < mt->slots.count; i++) {
 		const struct fuse_in_header *in = mount__slot_request(mt, i);
@@ -73,12 +78,43 @@ static void survey_requests(struct mount *mt)
 		else if (releases(in) && mount__handle(mt, release->fh))
 			mount__handle_free(mt, release->fh);
 		else if (in->opcode == FUSE_WRITE && write->write_flags & FUSE_WRITE_CACHE)
-			mount__handle_mark(mt, write->fh);
+			lose_write_back(mt, write->fh);
 	}
 	EACH_HANDLE(h, mt) {
 		if (mount__request_awaited(mt, h->shared->opener)) /* the kernel never got it */
 			mount__handle_free(mt, h->fh);
 	}
+}
+
+void mount__recover_fail_calls(struct mount *mt, bool all)
+{
+	for (unsigned i = 0; all && i < MOUNT_REQUESTS_PER_POLL && mount__slot_receive(mt); i++)
+		continue;
+	for (uint32_t i = 0; i < mt->slots.count; i++) {
+		struct fuse_in_header *in = mount__slot_request(mt, i);
+		struct mount_request r = {.mount = mt, .buf.mem = in};
+
+		if (in->unique == 0 || releases(in) || !(all || mount__caller_is_killed(&r)))
+			continue;
+		if (is_awaited(mt, in))
+			mount__reply_errno(&r, EIO);
+		mount__slot_free(mt, i);
+	}
+}
+
+/* A release that has come after the survey must still close its file. */
+static bool may_run(const struct mount *mt, const struct fuse_in_header *in)
+{
+	const struct fuse_release_in *release = (const void *)(in + 1);
+
+	return releases(in) ? mount__handle(mt, release->fh) != NULL : changes_nothing(in);
+}
+
+void mount__request_never_again(const struct mount_request *r)
+{
+	const struct fuse_in_header *in = r->buf.mem;
+
+	handover_state_slot(r->mount->state, r->slot)->repeated = in->unique;
 }
 
 /* A request runs again only once, because it may be what crashes the server. */
@@ -91,7 +127,7 @@ static void answer_requests(struct mount *mt, struct losses *lost)
 
 		if (in->unique == 0)
 			continue;
-		if (changes_nothing(in) && in->len <= HANDOVER_REQUEST_BYTES &&
+		if (may_run(mt, in) && in->len <= HANDOVER_REQUEST_BYTES &&
 		    slot->repeated != in->unique) {
 			slot->repeated = in->unique;
 			mount__request_start(mount__request_new(mt, i, slice_of(in, in->len)));
@@ -188,7 +224,7 @@ static int find_root(struct mount *mt)
 	return err;
 }
 
-/* -o timeout limits the calls of programs. The anchor limits this wait. */
+/* -o timeout limits the calls of programs. This wait has no limit. */
 static int succeed(struct mount *mt)
 {
 	int err;
@@ -197,34 +233,16 @@ static int succeed(struct mount *mt)
 		err = fs_recover(mt->fs, mt->msg);
 		if (!err)
 			err = find_root(mt);
-	} while ((err == ERR_TIMEOUT || err == ERR_OUTCOME) && fiber_sleep(AGAIN_NS) == 0);
+	} while (mount__outwaits(err));
 	return err;
-}
-
-/* Only the first client of a transport gets leases. */
-static int reconnect_with_session(struct mount *mt)
-{
-	int err;
-
-	fs_close(mt->fs);
-	mt->fs = NULL;
-	kv_client_close(mt->client);
-	mt->client = NULL;
-	kv_transport_net_free(mt->transport);
-	mt->transport = NULL;
-	err = kv_transport_net_new(mt->loop, &mt->transport);
-	return err ? msg_set(mt->msg, err, "%s", err_text(err)) : mount__connect(mt, true);
 }
 
 int mount__recover(struct mount *mt)
 {
 	struct losses lost = {0};
-	int err = reconnect_with_session(mt);
+	int err;
 
-	if (err)
-		return err;
 	mt->views->snapshots.last_position += mount__snapshots_first_position(mt);
-	survey_requests(mt);
 	EACH_HANDLE(h, mt) {
 		reopen(mt, h, &lost);
 	}
@@ -232,8 +250,11 @@ int mount__recover(struct mount *mt)
 	if (err)
 		return err;
 	EACH_HANDLE(h, mt) {
-		if (h->object && h->shared->kind == HANDOVER_FILE)
-			mount__pages_inherit(mt, h->shared->node, (int)h->shared->flags);
+		if (!h->object || h->shared->kind != HANDOVER_FILE)
+			continue;
+		mount__pages_inherit(mt, h->shared->node, (int)h->shared->flags);
+		if (h->shared->write_error)
+			mount__pages_of(mt, h->shared->node)->sync_err = -h->shared->write_error;
 	}
 	mount__pages_doubt(mt);
 	end_views(mt, lost.stale);

@@ -7,11 +7,13 @@
 #include "base/logger.h"
 #include "mount/handover/anchor_link.h"
 #include "mount/handover/mount_saved.h"
+#include "mount/handover/mount_standby.h"
 #include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
 #define LOCK_AGAIN_NS (200 * NS_PER_US)
+#define STORE_AGAIN_NS (100 * NS_PER_MS)
 
 _Static_assert(NODE_SLOTS <= HANDOVER_VIEW_SLOTS, "each slot has its count");
 _Static_assert(MOUNT_NAMES == HANDOVER_NAMES, "each name has its thread");
@@ -86,21 +88,22 @@ static int check_resumable(struct mount *mt)
 	return 0;
 }
 
-/* A mount that is lost must not wait for the store. The anchor may give another successor the turn,
- * so this one does not keep the lock. */
+/* Only a running server is worth the wait for the store. The anchor may give another successor the
+ * turn, so this one does not keep the lock. */
 static int prepare(struct mount *mt)
 {
 	bool served = handover_state_lock(mt->state) == ERR_BUSY;
 	int err = served ? 0 : check_resumable(mt);
 
 	handover_state_unlock(mt->state);
-	if (!err && served)
-		err = mount__saved_readable(mt->state->head->saved_version, mt->msg);
+	if (!served)
+		return err;
+	err = mount__saved_readable(mt->state->head->saved_version, mt->msg);
 	if (!err)
 		err = mount__connect(mt, false);
 	if (!err)
 		err = check_identity(mt);
-	return !err && served ? fs_may_take_over(mt->fs, mt->msg) : err;
+	return err ? err : fs_may_take_over(mt->fs, mt->msg);
 }
 
 static int await_turn(struct mount *mt)
@@ -116,7 +119,35 @@ static int await_turn(struct mount *mt)
 
 /* ---- the turn ---- */
 
-static int take_turn(struct mount *mt)
+/* A blank node that replaces a lost one gives ERR_NOT_READY. */
+bool mount__outwaits(int err)
+{
+	return (err == ERR_TIMEOUT || err == ERR_OUTCOME || err == ERR_SESSION ||
+		err == ERR_UNREACHABLE || err == ERR_NOT_READY) &&
+	       fiber_sleep(STORE_AGAIN_NS) == 0;
+}
+
+/* Only the first client of a transport gets leases. */
+static int reconnect(struct mount *mt, bool session)
+{
+	int err;
+
+	do {
+		fs_close(mt->fs);
+		mt->fs = NULL;
+		kv_client_close(mt->client);
+		mt->client = NULL;
+		kv_transport_net_free(mt->transport);
+		mt->transport = NULL;
+		err = kv_transport_net_new(mt->loop, &mt->transport);
+		if (err)
+			return msg_set(mt->msg, err, "%s", err_text(err));
+		err = mount__connect(mt, session);
+	} while (!mt->asked_to_stop && mount__outwaits(err));
+	return err ? err : check_identity(mt);
+}
+
+static int take_turn(struct mount *mt, struct mount_standby *standby)
 {
 	int err;
 
@@ -128,6 +159,16 @@ static int take_turn(struct mount *mt)
 		return err;
 	if (mt->cfg->options->cache_fsync && (err = mount__names_outwait(mt)) != 0)
 		return msg_set(mt->msg, err, "%s", err_text(err));
+	if (mt->after_crash)
+		mount__recover_survey(mt);
+	if (!mt->fs) { /* no upgrade is under way, which an early SERVING would complete */
+		mount__standby_begin(standby, mt);
+		err = reconnect(mt, false);
+	}
+	if (!err && mt->after_crash)
+		err = reconnect(mt, true);
+	if (err)
+		return err;
 	return mt->after_crash ? mount__recover(mt) : mount__resume(mt);
 }
 
@@ -140,6 +181,7 @@ static void start_metrics(struct mount *mt)
 
 int mount__take_over(struct mount *mt)
 {
+	struct mount_standby standby = {0};
 	int err = prepare(mt);
 
 	if (!err)
@@ -147,7 +189,8 @@ int mount__take_over(struct mount *mt)
 	if (err)
 		return err;
 	mt->device = mt->cfg->anchor->device;
-	err = take_turn(mt);
+	err = take_turn(mt, &standby);
+	mount__standby_end(&standby, err);
 	if (!err)
 		err = mount__session_serve(mt);
 	if (err) { /* a clean end would close the session and the files, which the next one needs */

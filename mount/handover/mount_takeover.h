@@ -29,12 +29,21 @@ void mount__handles_release(struct mount *mt);
 void mount__handle_mark(struct mount *mt, uint64_t fh);
 bool mount__handles_marked(const struct mount *mt, uint64_t node);
 void mount__handles_unmark(struct mount *mt, uint64_t node);
+/* After a crash, the inode's next close reports that a write-back has failed with @err. 0 takes that
+ * back. It walks the whole table. */
+void mount__handles_note_error(struct mount *mt, uint64_t node, int err);
 
 /* ---- mount_takeover.c, mount_recover.c: from the first fiber; errors set mt->msg ---- */
 
 void mount__share_identity(struct mount *mt); /* the first server, after INIT */
 int mount__take_over(struct mount *mt);	      /* a failure during its turn ends the process */
+bool mount__outwaits(int err); /* true, after a pause: the store is away, so try again */
+void mount__recover_survey(struct mount *mt); /* of the requests in flight; it needs no store */
+/* From the loop, after the survey: gives EIO to killed callers, or to @all, new ones included. */
+void mount__recover_fail_calls(struct mount *mt, bool all);
 int mount__recover(struct mount *mt);
+/* Before @r takes an error that only its answer tells: after a crash it gives EIO. */
+void mount__request_never_again(const struct mount_request *r);
 int mount__give_up(struct mount *mt, const char *why); /* has the connection aborted; ERR_IO */
 void mount__predecessor_gone(void *mount);	       /* from the loop */
 

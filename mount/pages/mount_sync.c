@@ -19,6 +19,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
@@ -329,6 +330,8 @@ int mount__pages_write_back(struct mount_pages *p, pid_t caller)
 		p->sync_err = s->errnum == ENOSPC   ? ERR_NOSPACE
 			      : s->errnum == EDQUOT ? ERR_QUOTA
 						    : ERR_IO;
+	if (p->sync_err)
+		mount__handles_note_error(p->mount, p->inode->ino, p->sync_err);
 	mount__job_leave(&s->job);
 	if (synced || fiber_interrupted())
 		return synced ? 0 : ERR_INTERRUPTED;

@@ -192,12 +192,66 @@ test_the_third_crash_aborts() {
 	is_dead
 	exits 1 'has ended' px mount --upgrade "$MNT"
 }
-test_a_crash_in_a_long_outage_aborts() {
-	begin session_timeout=5
+crash_in_an_outage() {
 	lose_majority
 	crash
-	is_dead
+	until_true 60 grep 'waits for the store' "$LOG"
+}
+test_a_crash_in_a_long_outage_keeps_the_mount() {
+	for mode in strict close fsync; do
+		begin "cache=$mode,session_timeout=5"
+		hear ok fsync f
+		crash_in_an_outage
+		echo write f 0 late >&5
+		pass_seconds 5
+		regain_majority
+		read -r -t 60 got <&6
+		[ "$got" = ok ]
+		px mount --upgrade "$MNT"
+		still_works
+	done
+}
+test_a_released_anchor_outlasts_an_outage() {
+	need_releases
+	PAXFS=$LEVEL5 begin session_timeout=5
+	px mount --upgrade "$MNT"
+	crash_in_an_outage
+	pass_seconds 5
+	regain_majority
+	still_works
+}
+test_calls_time_out_while_a_successor_waits() {
+	begin session_timeout=5,timeout=1
+	hear ok "open g $MNT/locked"
+	hear ok lock g w
+	crash_in_an_outage
+	hear EIO write f 0 late
+	ask close g
+	pass_seconds 5
+	regain_majority
+	until_true 60 grep 'continues after a crash' "$LOG"
+	until_true 20 cat "$MNT/locked"
+	still_works
+}
+test_a_waiting_successor_lets_callers_and_the_mount_end() {
+	local caller
+	begin session_timeout=5
+	lose_majority
+	mkdir "$MNT/never" &
+	caller=$!
+	until_true 20 grep -q '^State:.[SD]' "/proc/$caller/status"
+	stat "$MNT" # the server reads requests in order
+	crash_in_an_outage
+	kill $caller
+	ends_with 143 $caller
+	kill $ANCHOR
 	ends_with 137 $ANCHOR
+	is_unmounted
+	begin session_timeout=5
+	hear ok close f
+	crash_in_an_outage
+	umount -icl "$MNT"
+	ends_with 1 $ANCHOR
 }
 
 # ---- signals ----

@@ -186,6 +186,28 @@ test_a_lost_write_back_fences_its_file() {
 	player_end
 }
 
+# The unlock has the kernel write the page back, and takes its error.
+is_full() { ! head -c 1M /dev/urandom >>"$MNT/small/filler"; }
+test_a_write_error_outlives_the_server() {
+	begin
+	"$PAXFS" volume create small --quota 2M
+	truncate -s 4K "$MNT/small/sparse"
+	until_true 30 is_full
+	for mode in strict close fsync; do
+		begin "cache=$mode"
+		player_start
+		hear ok open a "$M/small/sparse"
+		hear ok flock a x
+		hear ok poke a lost
+		hear ok flock a u
+		crash
+		hear EIO flush a
+		crash
+		hear ok flush a
+		player_end
+	done
+}
+
 # Before an unlock, a thread of the server has the kernel write pages back. It cannot die until that
 # is answered, and a core dump waits for it.
 has_waiting_thread() { grep -qs '^State:.D' "/proc/$1"/task/*/status; }

@@ -150,7 +150,7 @@ static int serve(struct mount_args *a, struct msg *m)
 				   .admitted = on_admitted,
 				   .shrinking = on_shrinking,
 				   .replaces_dead = to_anchor.replaces_dead,
-				   /* The anchor limits the time of a successor. */
+				   /* Only the anchor may end the wait of a successor. */
 				   .connect_timeout_ns = to_anchor.device ? 0 : a->timeout_ns};
 	const char *dir = to_anchor.device || to_anchor.replaces_dead ? a->anchor_cwd : NULL;
 	int err = open_log(a, dir, m);

@@ -53,7 +53,7 @@ static void job_done(struct kv_work *w)
 	struct node_group *g = kv_replica_user(r);
 	struct kv_time t = kv__now(g->node);
 
-	if (job->warmer.missed) {
+	if (job->kind == KV_JOB_READ && job->read.warmer.missed) {
 		kv__readers_warm(g->node, job);
 		return;
 	}
@@ -77,12 +77,13 @@ static bool is_small(const struct kv_job *job)
 	case KV_JOB_PROPOSED:
 		return job->command.bytes.len <= HERE_BYTES_MAX;
 	case KV_JOB_READ:
+		return job->bytes.len <= HERE_BYTES_MAX && job->read.wished <= HERE_WISHED_MAX;
 	case KV_JOB_MESSAGE:
 	case KV_JOB_TICK:
 	case KV_JOB_WATCH:
 	case KV_JOB_WAITS:
 	case KV_JOB_LEADING:
-		return job->bytes.len <= HERE_BYTES_MAX && job->wished <= HERE_WISHED_MAX;
+		return job->bytes.len <= HERE_BYTES_MAX;
 	default:
 		return false;
 	}

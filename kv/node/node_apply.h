@@ -37,7 +37,7 @@ void kv__apply_commit(struct kv_node *n); /* the engine gets all that the loop h
 void kv__apply_stop(struct kv_node *n);	  /* the thread gets all that waits */
 
 /* node_readers.c */
-/* As kv_apply_run, for a read. If it sets job->warmer.missed, the job has not run, and the loop
+/* As kv_apply_run, for a read. If it sets job->read.warmer.missed, the job has not run, and the loop
  * gives it to kv__readers_warm. */
 void kv__readers_try(struct kv_node *n, struct kv_job *job, uint64_t now_ns);
 void kv__readers_warm(struct kv_node *n, struct kv_job *job);

@@ -81,11 +81,11 @@ static void earn_probes(struct kv_node *n, uint64_t most)
 void kv__readers_try(struct kv_node *n, struct kv_job *job, uint64_t now_ns)
 {
 	earn_probes(n, PROBES_ON_TRIAL);
-	if (!job->warmer.waits && atomic_load(&n->apply.probes) > 0) {
+	if (!job->read.warmer.waits && atomic_load(&n->apply.probes) > 0) {
 		atomic_fetch_sub(&n->apply.probes, 1);
 		kv_apply_probe(job);
 	}
-	if (!job->warmer.missed)
+	if (!job->read.warmer.missed)
 		kv_apply_run(job, now_ns);
 	earn_probes(n, PROBES_ON_TRIAL);
 }

@@ -67,15 +67,18 @@ void kv_job_free(struct kv_job *job)
 	}
 	while (!STAILQ_EMPTY(&job->gaps))
 		kv_gaps_free(kv_gaps_take(&job->gaps));
-	paxos_entry_unref(job->entry);
-	counted_slice_release(&job->command);
+	if (job->kind == KV_JOB_ENTRY) {
+		paxos_entry_unref(job->entry);
+		engine_check_free(job->check);
+	} else if (job->kind == KV_JOB_PROPOSED) {
+		counted_slice_release(&job->command);
+	}
 	buf_release(&job->bytes);
 	buf_release(&job->out);
 	buf_release(&job->wishes);
 	buf_release(&job->facts);
 	buf_release(&job->roster);
 	buf_release(&job->scrub);
-	engine_check_free(job->check);
 	mem_free(job);
 }
 
@@ -402,7 +405,7 @@ static void add_line(void *ctx, const char *line)
 
 static void stats(struct kv_apply *a, struct kv_job *job)
 {
-	if (job->flag) {
+	if (job->estimates) {
 		a->size = (struct engine_size){0};
 		for (uint32_t i = 0; i < a->store.range_count; i++)
 			job->unreadable |=
@@ -420,11 +423,11 @@ static int execute_transfer(struct kv_apply *a, struct kv_job *job)
 	case KV_JOB_INSTALL_CHUNK:
 		return install_chunk(a, buf_slice(&job->bytes));
 	case KV_JOB_INSTALL_FINISH:
-		return install_finish(a, job->slot, job->flag);
+		return install_finish(a, job->install.slot, job->install.over_damage);
 	case KV_JOB_PATCH_BEGIN:
-		return patch_begin(a, job->slot);
+		return patch_begin(a, job->install.slot);
 	case KV_JOB_PATCH_DECIDE:
-		return patch_decide(a, job->slot);
+		return patch_decide(a, job->install.slot);
 	case KV_JOB_PATCH_MOVE:
 		return patch_move(a);
 	case KV_JOB_PATCH_LEAVE:
@@ -441,8 +444,8 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 		return run_entry(a, job);
 	case KV_JOB_READ:
 		/* No write comes before collect(). */
-		a->store.base.takes_gaps = job->takes_gaps && !job->flag;
-		tsm_read(a->tsm, job->token, buf_slice(&job->bytes), now_ns);
+		a->store.base.takes_gaps = job->takes_gaps && !job->read.without_gaps;
+		tsm_read(a->tsm, job->read.token, buf_slice(&job->bytes), now_ns);
 		a->store.base.takes_gaps = false;
 		return 0;
 	case KV_JOB_MESSAGE:
@@ -457,14 +460,14 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 		tsm_tick(a->tsm, now_ns);
 		return 0;
 	case KV_JOB_WATCH:
-		apply_watch_set(&a->watch, buf_slice(&job->bytes), job->flag);
+		apply_watch_set(&a->watch, buf_slice(&job->bytes), job->watches);
 		return 0;
 	case KV_JOB_LEADING:
-		if (a->leading != job->flag) {
-			a->leading = job->flag;
-			tsm_set_leading(a->tsm, job->flag, now_ns);
+		if (a->leading != job->leading) {
+			a->leading = job->leading;
+			tsm_set_leading(a->tsm, job->leading, now_ns);
 		}
-		if (job->flag)
+		if (job->leading)
 			apply_scrub_load(a->engine, &job->scrub);
 		return 0;
 	case KV_JOB_RETIRE:
@@ -488,7 +491,9 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 	case KV_JOB_REOPEN:
 		return a->failed == ERR_CANCELED ? a->failed : (a->failed = reopen(a));
 	case KV_JOB_EXAMINE:
-		return a->vacant ? 0 : apply_examine(a->engine, a->tsm, a->group, job->flag, &job->out);
+		if (a->vacant)
+			return 0;
+		return apply_examine(a->engine, a->tsm, a->group, job->with_inodes, &job->out);
 	case KV_JOB_FOUND:
 		return found(a, job->founding);
 	default:
@@ -508,8 +513,9 @@ static bool replaces_state(const struct kv_job *job)
 {
 	return job->kind == KV_JOB_INSTALL_BEGIN || job->kind == KV_JOB_INSTALL_CHUNK ||
 	       job->kind == KV_JOB_PATCH_BEGIN || job->kind == KV_JOB_PATCH_MOVE ||
-	       (job->kind == KV_JOB_PATCH_DECIDE && job->flag) ||
-	       (job->kind == KV_JOB_INSTALL_FINISH && job->flag) || job->kind == KV_JOB_RETIRE;
+	       (job->kind == KV_JOB_PATCH_DECIDE && job->install.over_damage) ||
+	       (job->kind == KV_JOB_INSTALL_FINISH && job->install.over_damage) ||
+	       job->kind == KV_JOB_RETIRE;
 }
 
 static bool mends_state(const struct kv_job *job)
@@ -539,7 +545,7 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 		if (!a->failed) /* a new group begins at level 3, and may get a volume's shard at
 				   once */
 			tsm_count_volumes(a->tsm, a->born || kv_has(a->epoch.level, KV_FEATURE_VOLUMES));
-		a->written = job->kind == KV_JOB_ENTRY && job->flag ? &job->wishes : NULL;
+		a->written = job->kind == KV_JOB_ENTRY && job->surveys ? &job->wishes : NULL;
 		job->err = execute(a, job, now_ns);
 		a->written = NULL;
 		tell_roster(a, job);

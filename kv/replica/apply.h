@@ -15,19 +15,18 @@
 #include "txn/machine/tsm.h"
 
 enum kv_job_kind {
-	KV_JOB_ENTRY,	/* entry: a chosen one, the next in order; flag -> facts of what it wrote */
-	KV_JOB_READ,	/* token, bytes: a part of reads; flag: no gaps; wishes -> facts */
+	KV_JOB_ENTRY,	/* entry: a chosen one, the next in order */
+	KV_JOB_READ,	/* read, bytes: a part of reads; wishes -> facts */
 	KV_JOB_MESSAGE, /* bytes: of another group's state machine */
 	KV_JOB_PROPOSED, /* command: one of several groups was proposed */
 	KV_JOB_TICK,
-	KV_JOB_WATCH,	/* bytes: a key whose writes are results from now on (flag), or no more */
-	KV_JOB_LEADING, /* flag */
+	KV_JOB_WATCH,	/* watches, bytes: a key */
+	KV_JOB_LEADING, /* leading */
 	KV_JOB_INSTALL_BEGIN,
 	KV_JOB_INSTALL_CHUNK,  /* bytes */
-	KV_JOB_INSTALL_FINISH, /* slot -> epoch; flag: it replaces a damaged state, even of that
-				  slot */
-	KV_JOB_PATCH_BEGIN,    /* slot: the engine's; KV_JOB_INSTALL_CHUNK stages the patch */
-	/* slot; flag: the state may be stuck. After a success, only the next two kinds may run. */
+	KV_JOB_INSTALL_FINISH, /* install -> epoch */
+	KV_JOB_PATCH_BEGIN, /* install.slot: the engine's; KV_JOB_INSTALL_CHUNK stages the patch */
+	/* install. After a success, only the next two kinds may run. */
 	KV_JOB_PATCH_DECIDE,
 	KV_JOB_PATCH_MOVE,     /* -> epoch; again after ERR_BUSY and ERR_NOSPACE */
 	KV_JOB_PATCH_LEAVE,    /* the node stops: the next start finishes the move */
@@ -35,11 +34,11 @@ enum kv_job_kind {
 	KV_JOB_CHECKSUM,       /* -> out: applied slot u64 | crc u64 */
 	KV_JOB_DESCRIBE,       /* -> out: lines */
 	KV_JOB_WAITS,	       /* -> out: tsm_waits */
-	KV_JOB_STATS,	       /* -> stats; flag: estimate keys and bytes too */
+	KV_JOB_STATS,	       /* estimates -> stats */
 	KV_JOB_WEIGH,	       /* weight.from, weight.to -> weight */
 	KV_JOB_MEND,	       /* mend */
 	KV_JOB_REOPEN,	       /* a failed state goes on from the engine's slot */
-	KV_JOB_EXAMINE,	       /* flag -> out, if there is a state: apply_examine */
+	KV_JOB_EXAMINE,	       /* with_inodes -> out, if there is a state: apply_examine */
 	KV_JOB_FOUND,	       /* founding -> epoch */
 };
 
@@ -77,27 +76,49 @@ struct kv_apply;
 struct apply_founding;
 struct apply_mend;
 
+struct kv_job_read {
+	uint64_t token;
+	bool without_gaps;
+	uint32_t wished;	     /* keys that the job's wishes ask for */
+	uint64_t conn;		     /* whose wishes they are */
+	struct engine_warmer warmer; /* the driver's: see apply_warm.h */
+};
+
+struct kv_job_install {
+	uint64_t slot;
+	bool over_damage; /* the old state may be stuck; a snapshot replaces it at any slot */
+};
+
 struct kv_job {
 	struct kv_work work; /* the driver's */
 	bool leave_open;     /* the driver's: see kv_apply_commit */
 	bool takes_gaps;     /* the driver's: it fills `gaps`, and calls kv_replica_filled */
-	struct engine_warmer warmer; /* the driver's: see apply_warm.h */
 	enum kv_job_kind kind;
 	struct kv_apply *apply; /* borrowed */
 	void *owner;		/* the replica, for the driver */
 	void (*done)(struct kv_job *job); /* may be NULL; called by kv_replica_done, on the loop */
 	void *ctx;			  /* of done */
 
-	struct paxos_entry *entry; /* a reference */
-	struct counted_slice command;
 	struct buf bytes;
-	uint64_t slot, token;
-	bool flag;
-	struct buf wishes;  /* kv/lease_wire.h */
-	uint32_t wished;    /* keys that they ask for */
-	uint64_t conn;	    /* whose they are */
-	const struct apply_founding *founding; /* borrowed */
-	struct apply_mend *mend;	       /* likewise */
+	struct buf wishes; /* kv/lease_wire.h */
+	union {		   /* only the member that enum kv_job_kind names is valid */
+		struct {
+			struct paxos_entry *entry;  /* a reference */
+			bool surveys;		    /* `facts` gets the keys that it writes */
+			struct engine_check *check; /* of the range in `scrub`; or NULL */
+			uint64_t apply_ns;	    /* the driver's: how long the entry took */
+		};
+		struct kv_job_read read;
+		struct counted_slice command;
+		bool watches; /* the key's writes are results from now on, or no more */
+		bool leading;
+		struct kv_job_install install;
+		bool estimates; /* keys and bytes too */
+		struct kv_weight weight;
+		struct apply_mend *mend; /* borrowed */
+		bool with_inodes;
+		const struct apply_founding *founding; /* borrowed */
+	};
 
 	int err;
 	bool fatal; /* the state is damaged (ERR_CORRUPT, ERR_IO): the replica must stop */
@@ -112,11 +133,8 @@ struct kv_job {
 	struct buf out, facts;
 	struct buf roster; /* of meta, if the job may have changed it */
 	struct buf scrub;  /* the entry's CHECK command; of KV_JOB_LEADING: the one applied last */
-	struct engine_check *check; /* of that command's range, as of the entry; or NULL */
 	struct paxos_epoch epoch;
 	struct kv_apply_stats stats; /* `tsm`: after every job that is not fatal */
-	struct kv_weight weight;
-	uint64_t apply_ns;	     /* the driver's: how long an entry took */
 };
 
 struct kv_job *kv_job_new(enum kv_job_kind kind, struct kv_apply *a);

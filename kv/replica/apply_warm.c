@@ -106,7 +106,7 @@ static void walk_job(struct kv_job *job)
 {
 	static const struct txn_read inode = {.ref_kind = FS_KIND_INODE};
 	static const struct txn_read *const refs[] = {&inode, NULL};
-	struct walk w = {.warmer = &job->warmer};
+	struct walk w = {.warmer = &job->read.warmer};
 	struct step s = {.walk = &w, .refs = refs, .only_names = true};
 	struct kv_wish wish;
 	struct dec d;
@@ -121,14 +121,14 @@ static void walk_job(struct kv_job *job)
 
 void kv_apply_probe(struct kv_job *job)
 {
-	job->warmer = (struct engine_warmer){.group = kv_apply_engine(job->apply)};
+	job->read.warmer = (struct engine_warmer){.group = kv_apply_engine(job->apply)};
 	walk_job(job);
 }
 
 void kv_apply_warm(struct kv_job *job)
 {
-	CHECK(job->warmer.missed);
-	job->warmer.missed = false;
-	job->warmer.waits = true;
+	CHECK(job->read.warmer.missed);
+	job->read.warmer.missed = false;
+	job->read.warmer.waits = true;
 	walk_job(job);
 }

@@ -81,7 +81,7 @@ static void schedule_committed(struct kv_replica *r, const struct paxos_update *
 		struct kv_job *job = kv_job_new(KV_JOB_ENTRY, r->apply);
 
 		job->entry = paxos_entry_ref(up->committed[i]);
-		job->flag = r->lessor && kv_lessor_has_holders(r->lessor);
+		job->surveys = r->lessor && kv_lessor_has_holders(r->lessor);
 		r->scheduled = job->entry->slot;
 		kv__schedule(r, job);
 	}
@@ -100,7 +100,7 @@ static void follow_role(struct kv_replica *r, const struct kv_time *t)
 	if (s.serving != r->serving) {
 		struct kv_job *job = kv_job_new(KV_JOB_LEADING, r->apply);
 
-		r->serving = job->flag = s.serving;
+		r->serving = job->leading = s.serving;
 		kv__schedule(r, job);
 	}
 	if (!r->leading) {

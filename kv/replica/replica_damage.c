@@ -85,7 +85,7 @@ static void end_repeated_read(struct kv_replica *r, const struct kv_job *job, ui
 	if (!is_bad_read(r, crc))
 		r->bad_reads[r->bad_read_count++ % BAD_READS_MAX] = crc;
 	else if (r->bad_read_ns >= r->patient_until_ns) /* the peers have had a last turn since */
-		kv__read_fail_one(r, job->token, ERR_CORRUPT);
+		kv__read_fail_one(r, job->read.token, ERR_CORRUPT);
 	r->bad_read_ns = now_ns;
 }
 

@@ -59,7 +59,7 @@ void kv__lease_surveyed(struct kv_replica *r, const struct kv_job *job, const st
 	if (job->kind == KV_JOB_ENTRY)
 		kv_lessor_written(r->lessor, buf_slice(&job->facts), job->applied, t->mono_ns);
 	else
-		kv_lessor_grant(r->lessor, job->conn, buf_slice(&job->facts), job->applied,
+		kv_lessor_grant(r->lessor, job->read.conn, buf_slice(&job->facts), job->applied,
 				t->mono_ns);
 }
 

@@ -139,10 +139,10 @@ static void schedule(struct kv_replica *r, struct read *q)
 	struct kv_job *job = kv_job_new(KV_JOB_READ, r->apply);
 
 	q->scheduled = true;
-	job->token = q->token;
-	job->flag = q->without_gaps;
-	job->conn = q->caller.conn;
-	job->wished = q->wished;
+	job->read.token = q->token;
+	job->read.without_gaps = q->without_gaps;
+	job->read.conn = q->caller.conn;
+	job->read.wished = q->wished;
 	buf_move(&job->wishes, &q->wishes);
 	if (buf_set(&job->bytes, slice_of(q->part, q->len)) != 0) {
 		kv_job_free(job);
@@ -245,8 +245,8 @@ void kv_replica_filled(struct kv_replica *r, struct kv_gaps *x, const struct kv_
 void kv_replica_warmed(struct kv_replica *r, struct kv_job *job)
 {
 	if (r->dormant)
-		kv__read_fail_one(r, job->token, ERR_NOT_LEADER);
-	if (read_find(r, job->token))
+		kv__read_fail_one(r, job->read.token, ERR_NOT_LEADER);
+	if (read_find(r, job->read.token))
 		kv__schedule(r, job);
 	else
 		kv_job_free(job);

@@ -58,7 +58,7 @@ static int tell_apply(struct kv_replica *r, const struct watch_key *k, bool on)
 {
 	struct kv_job *job = kv_job_new(KV_JOB_WATCH, r->apply);
 
-	job->flag = on;
+	job->watches = on;
 	if (buf_set(&job->bytes, slice_of(k->bytes, k->len)) != 0) {
 		kv_job_free(job);
 		return ERR_NOMEM;

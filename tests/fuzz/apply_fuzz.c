@@ -91,7 +91,8 @@ static void bytes(struct run *r, enum kv_job_kind kind)
 	uint8_t how = fuzz_u8(&r->in);
 	int err;
 
-	job->token = how;
+	if (kind == KV_JOB_READ)
+		job->read.token = how;
 	if (how & 1)
 		buf_add_slice(&job->bytes, fuzz_item(&r->in));
 	else if (kind == KV_JOB_READ)
@@ -100,7 +101,8 @@ static void bytes(struct run *r, enum kv_job_kind kind)
 		fuzz_txn_message(&r->in, &job->bytes);
 	else
 		fuzz_txn_command(&r->in, &job->bytes);
-	job->command.bytes = buf_slice(&job->bytes);
+	if (kind == KV_JOB_PROPOSED)
+		job->command.bytes = buf_slice(&job->bytes);
 	err = carry_out(r, job);
 	CHECK(err == 0 || err == ERR_PROTO);
 }
@@ -109,7 +111,7 @@ static void plain(struct run *r, enum kv_job_kind kind)
 {
 	struct kv_job *job = job_of(r, kind);
 
-	job->flag = fuzz_u8(&r->in) & 1;
+	*(kind == KV_JOB_STATS ? &job->estimates : &job->leading) = fuzz_u8(&r->in) & 1;
 	if (kind == KV_JOB_TICK)
 		r->now_ns += fuzz_u8(&r->in) * 10000000ull;
 	CHECK(carry_out(r, job) == 0);

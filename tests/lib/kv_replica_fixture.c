@@ -504,7 +504,7 @@ static void install_job(struct krf_member *m, enum kv_job_kind kind, struct slic
 	struct kv_job *job = kv_job_new(kind, m->apply);
 
 	job->owner = m->replica;
-	job->slot = slot;
+	job->install.slot = slot;
 	buf_add_slice(&job->bytes, bytes);
 	schedule(m, job);
 }

@@ -23,7 +23,7 @@ void kv__estimate_size(struct node_group *g)
 
 	g->estimated_ns = env_mono_ns(g->node->env);
 	job->owner = g->replica;
-	job->flag = true;
+	job->estimates = true;
 	job->done = keep_stats;
 	kv__node_schedule(g->node, job);
 }

@@ -173,7 +173,7 @@ static int examine(struct node_group *g, const struct kv_caller *c, const struct
 		return ERR_BUSY;
 	g->node->job_calls++;
 	job = kv_job_new(KV_JOB_EXAMINE, g->apply);
-	job->flag = q->flag;
+	job->with_inodes = q->flag;
 	job->ctx = mem_must_dup(&e, sizeof(e));
 	schedule(g, job, examined);
 	return 0;

@@ -2,6 +2,7 @@
  * has an empty value, which fits no cell or blob. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/node/node_await.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_mend.h"
 
@@ -24,33 +25,17 @@ static int decode_value(struct slice body, struct engine_value *v)
 
 int kv__mend_ask(struct node_group *g, uint32_t from, struct apply_mend *m)
 {
-	struct kv_node *n = g->node;
-	const struct node_peer *p = kv__peer(n, from);
-	struct net_wait w = {.until_ns = env_mono_ns(n->env) + CALL_NS,
-			     .quiet_ns = CALL_NS,
-			     .deadline_ns = UINT64_MAX};
-	struct buf b = BUF_INIT, reply = BUF_INIT;
-	struct kv_envelope e;
-	struct slice part;
+	struct peer_call call = {.type = KV_MEND, .quiet_ns = CALL_NS};
 	int err;
 
-	if (!p || !p->net)
-		return ERR_UNREACHABLE;
-	enc_u64(&b, g->id);
-	enc_u64(&b, m->key.table);
-	enc_bytes(&b, buf_slice(&m->key.bytes));
-	enc_u64(&b, m->slot);
-	buf_must(&b);
-	part = buf_slice(&b);
-	err = net_call_waiting(p->net, KV_MEND, &part, 1, &w, &reply);
+	enc_u64(&call.request, g->id);
+	enc_u64(&call.request, m->key.table);
+	enc_bytes(&call.request, buf_slice(&m->key.bytes));
+	enc_u64(&call.request, m->slot);
+	err = kv__peer_call(kv__peer(g->node, from), &call);
 	if (!err)
-		err = kv_envelope_decode(buf_slice(&reply), &e);
-	if (!err && KV_CLUSTER_NUMBER(e.map_version) != KV_CLUSTER_NUMBER(n->roster.version))
-		err = ERR_IDENTITY;
-	if (!err)
-		err = e.err ? e.err : decode_value(e.body, &m->value);
-	buf_release(&b);
-	buf_release(&reply);
+		err = decode_value(call.answer.body, &m->value);
+	kv__peer_call_release(&call);
 	return err;
 }
 

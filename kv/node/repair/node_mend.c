@@ -4,6 +4,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "kv/node/node_await.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_mend.h"
 #include "kv/scrub_wire.h"
@@ -22,8 +23,6 @@ struct mend_round {
 	struct node_group *group;
 	struct fiber *fiber;
 	struct apply_mend mend;
-	bool job_out;
-	int job_err;
 	uint32_t peer_count, peers[2 * GROUP_REPLICAS_MAX]; /* 0: it is asked no more */
 	bool has_hope;					    /* a later round may do better */
 	uint32_t later; /* a peer whose value did not fit, and whose slot is higher; or 0 */
@@ -40,31 +39,16 @@ static bool may_mend(const struct node_group *g)
 
 /* ---- a round ---- */
 
-static void job_done(struct kv_job *job)
-{
-	struct mend_round *r = job->ctx;
-
-	r->job_out = false;
-	r->job_err = job->err;
-	fiber_wake(r->fiber);
-}
-
 static int run_job(struct mend_round *r, enum kv_job_kind kind)
 {
+	struct node_await await = {0};
 	struct kv_job *job;
 
 	if (!may_mend(r->group))
 		return ERR_CANCELED;
-	job = kv_job_new(kind, r->group->apply);
-	job->owner = r->group->replica;
+	job = kv__await_job(&await, r->group, kind);
 	job->mend = &r->mend;
-	job->done = job_done;
-	job->ctx = r;
-	r->job_out = true;
-	kv__node_schedule(r->group->node, job);
-	while (r->job_out)
-		fiber_park();
-	return r->job_err;
+	return kv__await_run(job);
 }
 
 static bool is_refusal(int err)

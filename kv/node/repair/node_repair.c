@@ -228,10 +228,6 @@ void kv__repair_fetched(struct node_group *g, uint64_t slot, int err)
 	x->copying = false;
 	if (err)
 		return;
-	n->groups[g->id] = g;
-	g->membership.has_rubbish = false;
-	g->estimated_ns = 0;
-	kv__groups_share(n);
 	kv__mend_forget(g);
 	kv_replica_repaired(g->replica, slot, &t);
 	x->turn = 0;

@@ -424,7 +424,7 @@ void kv__scrub_job_done(struct node_group *g, struct kv_job *job)
 	}
 	if (job->err || g->node->closed)
 		return;
-	if (job->kind == KV_JOB_LEADING && job->flag) {
+	if (job->kind == KV_JOB_LEADING && job->leading) {
 		g->scrub.scrubber = kv_scrubber_new(buf_slice(&job->scrub), env_mono_ns(g->node->env));
 		follow_kept_copies(g, &g->scrub.scrubber->record); /* a transfer skips CHECKs */
 	} else if (job->scrub.len) {

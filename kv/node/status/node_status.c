@@ -223,7 +223,7 @@ static void ask_group(struct status_wait *w, struct node_group *g, bool estimate
 	struct kv_job *job = kv_job_new(KV_JOB_STATS, g->apply);
 
 	job->owner = g->replica;
-	job->flag = estimates;
+	job->estimates = estimates;
 	job->done = job_done;
 	job->ctx = w;
 	w->jobs++;

@@ -35,7 +35,7 @@ bool kv__patch_holds(struct kv_job *job)
 {
 	struct node_group *g = kv_replica_user(job->owner);
 
-	if (!g->transfer.held || job->ctx == g->transfer.fetch)
+	if (!g->transfer.held || job->ctx == &g->transfer.fetch->job)
 		return false;
 	STAILQ_INSERT_TAIL(g->transfer.held, &job->work, link);
 	return true;
@@ -47,12 +47,13 @@ static int move(struct snapshot_fetch *f)
 	struct kv_node *n = f->group->node;
 	int err;
 
+	kv__transfer_enter(f, TRANSFER_MOVING);
 	do {
-		err = kv__fetch_job(f, KV_JOB_PATCH_MOVE);
+		err = kv__transfer_job(f, KV_JOB_PATCH_MOVE);
 		f->heard_ns = env_mono_ns(n->env);
 		kv__flush_note_entry(n);
 		if (err == ERR_NOSPACE && n->stopping)
-			return kv__fetch_job(f, KV_JOB_PATCH_LEAVE);
+			return kv__transfer_job(f, KV_JOB_PATCH_LEAVE);
 		if (err == ERR_NOSPACE) {
 			kv__flush_make_room(n);
 			(void)fiber_sleep(SPACE_NS);
@@ -61,13 +62,17 @@ static int move(struct snapshot_fetch *f)
 	return err;
 }
 
-int kv__patch_finish(struct snapshot_fetch *f)
+static int patch_finish(struct snapshot_fetch *f)
 {
 	struct kv_work_list held = STAILQ_HEAD_INITIALIZER(held);
 	struct node_group *g = f->group;
 	struct kv_work *w;
-	int err;
+	int err = kv__transfer_await_flush(f);
 
+	if (!err)
+		err = kv__transfer_note_slot(f);
+	if (err)
+		return err;
 	/* An entry that waits for its cells would advance the slot. */
 	if (!kv__patch_takes(g) || g->has_held)
 		return ERR_STALE;
@@ -76,8 +81,9 @@ int kv__patch_finish(struct snapshot_fetch *f)
 		return ERR_NOSPACE;
 	}
 	g->transfer.held = &held;
+	kv__transfer_enter(f, TRANSFER_DECIDING);
 	(void)kv__space_look(g->node, 0); /* the account now has the second write */
-	err = kv__fetch_job(f, KV_JOB_PATCH_DECIDE);
+	err = kv__transfer_job(f, KV_JOB_PATCH_DECIDE);
 	if (!err)
 		err = move(f);
 	g->transfer.held = NULL;
@@ -88,6 +94,20 @@ int kv__patch_finish(struct snapshot_fetch *f)
 	g->node->transfer.patches += !err;
 	return err;
 }
+
+static int patch_fits(struct snapshot_fetch *f, const struct kv_snapshot_reply *offer)
+{
+	if (!kv__space_fits(f->group, is_learner(f->group), true, offer->bytes_total))
+		return ERR_NOSPACE;
+	kv__transfer_push(f, KV_JOB_PATCH_BEGIN);
+	return 0;
+}
+
+static const struct transfer_kind patch_kind = {
+	.insistence = ASKS_WHILE_ANSWERED, /* the next member may answer */
+	.fits = patch_fits,
+	.finish = patch_finish,
+};
 
 /* ---- choosing a source ---- */
 
@@ -114,7 +134,7 @@ static struct sources list_sources(const struct snapshot_fetch *f)
 	const struct kv_members *m = &n->roster.groups[f->group->id].members;
 	struct sources s = {0};
 
-	if (!f->only_patch)
+	if (f->goal == FETCH_CATCH_UP)
 		add_source(f, &s, kv_replica_leader(f->group->replica, env_mono_ns(n->env)));
 	add_source(f, &s, f->from);
 	for (uint32_t i = 0; i < m->count; i++)
@@ -129,41 +149,42 @@ static void pause_patches(struct node_group *g)
 
 /* The fault is the receiver's, so another source would not help. A whole copy may: it needs nothing
  * of the old state, and is written only once. */
-static int give_up_patch(struct snapshot_fetch *f, int err)
+static enum patch_outcome give_up_patch(struct snapshot_fetch *f, int err)
 {
 	struct node_group *g = f->group;
 
 	if (err == ERR_STALE || err == ERR_CANCELED)
-		return err;
+		return PATCH_TRIED;
 	if (f->rejected) {
 		log_warn("group=%u: cannot use the patch from node %u: %s", g->id, f->from,
 			 err_text(err));
 		pause_patches(g);
 	}
-	return ERR_UNSUPPORTED;
+	return PATCH_TAKE_WHOLE;
 }
 
 /* A source that is busy, or has lost the transfer, may give a patch at the next try. */
-static int ask_sources(struct snapshot_fetch *f)
+static enum patch_outcome ask_sources(struct snapshot_fetch *f, int *err)
 {
 	struct sources s = list_sources(f);
 	uint32_t whole_from = 0;
-	int err = ERR_UNREACHABLE;
 
+	*err = ERR_UNREACHABLE;
 	for (uint32_t i = 0; i < s.count && !f->canceled;) {
 		f->from = s.ids[i];
 		f->heard_ns = env_mono_ns(f->group->node->env);
-		err = kv__fetch_once(f);
-		if (err && f->gave_way &&
-		    whole_from) /* further silent members must not hold it up */
-			pause_patches(f->group);
-		if (f->canceled || !err || err == ERR_EXISTS || err == ERR_BUSY)
-			return err;
-		if (f->rejected || err == ERR_NOSPACE)
-			return give_up_patch(f, err);
-		if (f->transfer && err != ERR_CORRUPT && err != ERR_IO)
-			return err;
-		if (!whole_from && (err == ERR_NOT_FOUND || err == ERR_PROTO))
+		*err = kv__transfer_run(f, &patch_kind);
+		if (*err && f->canceled == FETCH_GAVE_WAY && whole_from)
+			pause_patches(f->group); /* further silent members must not hold it up */
+		if (f->verdict == KV_SOURCE_USE_LOG)
+			return PATCH_USE_LOG;
+		if (f->canceled || !*err || *err == ERR_BUSY)
+			return PATCH_TRIED;
+		if (f->rejected || *err == ERR_NOSPACE)
+			return give_up_patch(f, *err);
+		if (f->transfer && *err != ERR_CORRUPT && *err != ERR_IO)
+			return PATCH_TRIED;
+		if (!whole_from && f->verdict == KV_SOURCE_ONLY_WHOLE)
 			whole_from = f->from;
 		i += f->patch.of_anyone ||
 		     f->from == s.ids[i]; /* else it has only named its leader */
@@ -171,12 +192,12 @@ static int ask_sources(struct snapshot_fetch *f)
 		f->patch.unless_log = false;
 	}
 	if (!whole_from)
-		return err;
+		return PATCH_TRIED;
 	f->from = whole_from;
-	return ERR_UNSUPPORTED;
+	return PATCH_TAKE_WHOLE;
 }
 
-int kv__patch_fetch(struct snapshot_fetch *f)
+enum patch_outcome kv__patch_fetch(struct snapshot_fetch *f, int *err)
 {
 	struct node_group *g = f->group;
 	struct paxos_status s;
@@ -184,12 +205,14 @@ int kv__patch_fetch(struct snapshot_fetch *f)
 
 	if (!kv__patch_takes(g) ||
 	    (!f->installed && env_mono_ns(g->node->env) < g->transfer.whole_until_ns))
-		return ERR_UNSUPPORTED;
-	(void)kv__fetch_job(f, KV_JOB_STATS); /* then the engine has all earlier entries */
+		return PATCH_TAKE_WHOLE;
+	/* After any job, the engine has all earlier entries. */
+	(void)kv__await_run(kv__await_job(&f->job, g, KV_JOB_STATS));
+	f->stuck = f->job.stuck;
 	base = engine_applied(kv_apply_engine(g->apply));
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
 	f->patch = (struct kv_patch_wish){.least = u64_max(base + 1, s.applied),
 					  .base = base,
 					  .unless_log = f->installed > 0};
-	return ask_sources(f);
+	return ask_sources(f, err);
 }

@@ -185,19 +185,19 @@ static bool make_room(struct kv_node *n, const struct node_group *g, uint32_t pe
 }
 
 /* A learner copies from the leader, which alone can slow the writers. */
-static int check_learner(struct node_group *g, uint32_t peer)
+static enum kv_source_verdict check_learner(struct node_group *g, uint32_t peer)
 {
 	const struct kv_roster_group *listed = &g->node->roster.groups[g->id];
 	struct paxos_status s;
 
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
 	if (!kv_roster_places(listed, peer))
-		return ERR_BUSY; /* its roster may be newer */
+		return KV_SOURCE_ASK_LATER; /* its roster may be newer */
 	if (s.leader && s.leader != g->node->cfg.id && s.leader != peer)
-		return ERR_NOT_LEADER;
+		return KV_SOURCE_ASK_LEADER;
 	if (s.epoch < listed->epoch || engine_applied(kv_apply_engine(g->apply)) < s.epoch_slot)
-		return ERR_BUSY; /* a state of an earlier epoch is of no use to it */
-	return kv__move_drops_kept_copy(g) ? ERR_BUSY : 0;
+		return KV_SOURCE_ASK_LATER; /* a state of an earlier epoch is of no use to it */
+	return kv__move_drops_kept_copy(g) ? KV_SOURCE_ASK_LATER : KV_SOURCE_OFFERS;
 }
 
 /* Members get a state one at a time, so that the group has its second sound replica soon. */
@@ -235,39 +235,40 @@ static struct snapshot_source *opened_before(const struct node_group *g, uint32_
 	return NULL;
 }
 
-static int open_source(struct kv_node *n, const struct kv_snapshot_request *q, uint32_t peer,
-		       struct snapshot_source **out)
+static enum kv_source_verdict open_source(struct kv_node *n, const struct kv_snapshot_request *q,
+					  uint32_t peer, struct snapshot_source **out)
 {
 	struct node_group *g = n->groups[q->group];
 	struct snapshot_source *s;
 	struct paxos_status status;
-	int err;
+	enum kv_source_verdict verdict;
 
 	if (!g)
-		return ERR_NO_GROUP;
+		return KV_SOURCE_NO_STATE;
 	if (!can_give(g, &q->patch))
-		return ERR_AMNESIA;
+		return KV_SOURCE_UNFIT;
 	kv_replica_status(g->replica, env_mono_ns(n->env), &status);
 	if (q->patch.unless_log && q->patch.base + 1 >= status.log_start) {
 		kv__source_relent(g, peer);
-		return ERR_EXISTS;
+		return KV_SOURCE_USE_LOG;
 	}
 	if (!learns(g, peer) && g->scrub.disputed)
-		return ERR_CORRUPT; /* the copy would outvote the other state */
+		return KV_SOURCE_DISPUTED; /* the copy would outvote the other state */
 	if (!learns(g, peer) && serves_a_member(g, peer))
-		return ERR_BUSY;
-	if (learns(g, peer) && !q->patch.of_anyone && (err = check_learner(g, peer)) != 0)
-		return err;
+		return KV_SOURCE_ASK_LATER;
+	if (learns(g, peer) && !q->patch.of_anyone &&
+	    (verdict = check_learner(g, peer)) != KV_SOURCE_OFFERS)
+		return verdict;
 	if (q->patch.least && !kv__source_can_patch(g, q->patch.base))
-		return kv_replica_damage(g->replica, NULL) ? ERR_AMNESIA : ERR_NOT_FOUND;
+		return kv_replica_damage(g->replica, NULL) ? KV_SOURCE_UNFIT : KV_SOURCE_ONLY_WHOLE;
 	if ((*out = opened_before(g, peer, &q->patch)) != NULL)
-		return (*out)->busy ? ERR_BUSY : 0;
+		return (*out)->busy ? KV_SOURCE_ASK_LATER : KV_SOURCE_OFFERS;
 	if (!make_room(n, g, peer))
-		return ERR_BUSY;
+		return KV_SOURCE_ASK_LATER;
 	if (!q->patch.least)
 		kv__estimate_size(g);
 	if (!q->patch.least && !g->has_estimate)
-		return ERR_BUSY; /* a full receiver would spend its reserve on a group of 0 bytes */
+		return KV_SOURCE_ASK_LATER; /* a full receiver would spend its reserve on 0 bytes */
 	s = mem_must_alloc(sizeof(*s));
 	s->group = g;
 	s->peer = peer;
@@ -280,7 +281,7 @@ static int open_source(struct kv_node *n, const struct kv_snapshot_request *q, u
 	s->log_bytes = status.log_bytes;
 	log_info("group=%u: node %u fetches a %s", g->id, peer, transfer_name(&q->patch));
 	*out = s;
-	return 0;
+	return KV_SOURCE_OFFERS;
 }
 
 static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
@@ -291,7 +292,7 @@ static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 	int err = 0;
 
 	if (q->transfer == 0)
-		err = open_source(n, q, peer, &s);
+		err = kv_source_verdict_encode(open_source(n, q, peer, &s));
 	else if (!(s = source_find(n, q->transfer)) || s->dropped || s->group->id != q->group)
 		err = ERR_NOT_FOUND;
 	else if (s->busy)

@@ -1,8 +1,37 @@
 #include "kv/node/transfer/snapshot_wire.h"
 
+#include "base/check.h"
 #include "base/codec.h"
 #include "base/err.h"
 #include "base/limits.h"
+
+static const int verdict_codes[KV_SOURCE_FAILED] = {
+	[KV_SOURCE_OFFERS] = 0,
+	[KV_SOURCE_USE_LOG] = ERR_EXISTS,
+	[KV_SOURCE_ONLY_WHOLE] = ERR_NOT_FOUND,
+	[KV_SOURCE_ASK_LEADER] = ERR_NOT_LEADER,
+	[KV_SOURCE_ASK_LATER] = ERR_BUSY,
+	[KV_SOURCE_NO_STATE] = ERR_NO_GROUP,
+	[KV_SOURCE_UNFIT] = ERR_AMNESIA,
+	[KV_SOURCE_DISPUTED] = ERR_CORRUPT,
+};
+
+int kv_source_verdict_encode(enum kv_source_verdict verdict)
+{
+	CHECK(verdict < KV_SOURCE_FAILED);
+	return verdict_codes[verdict];
+}
+
+enum kv_source_verdict kv_source_verdict_decode(int err)
+{
+	enum kv_source_verdict verdict = KV_SOURCE_OFFERS;
+
+	if (err == ERR_PROTO) /* 0.4.0 and older cannot decode the wish for a patch */
+		return KV_SOURCE_ONLY_WHOLE;
+	while (verdict < KV_SOURCE_FAILED && verdict_codes[verdict] != err)
+		verdict++;
+	return verdict;
+}
 
 void kv_snapshot_request_encode(struct buf *out, const struct kv_snapshot_request *q)
 {

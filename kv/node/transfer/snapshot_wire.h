@@ -7,13 +7,27 @@
 #define KV_SNAPSHOT_NO_MORE UINT64_MAX /* as a chunk: the source ends the transfer, with ERR_INVAL */
 #define KV_SNAPSHOT_ADVANCE UINT64_MAX /* as a transfer: a leader logs an empty entry; ERR_STALE */
 
-/* The source refuses with ERR_NOT_FOUND if it can give only a whole copy, and with ERR_STALE if it
- * lags. Released programs refuse with ERR_PROTO. */
+/* A source's answer to the request that opens a transfer. It travels as an error code. */
+enum kv_source_verdict {
+	KV_SOURCE_OFFERS,
+	KV_SOURCE_USE_LOG,    /* its log continues the receiver's state */
+	KV_SOURCE_ONLY_WHOLE, /* it has no such patch, but may give a whole copy */
+	KV_SOURCE_ASK_LEADER,
+	KV_SOURCE_ASK_LATER,
+	KV_SOURCE_NO_STATE,
+	KV_SOURCE_UNFIT, /* its copy may not be a source */
+	KV_SOURCE_DISPUTED,
+	KV_SOURCE_FAILED, /* any other error; it has no code of its own */
+};
+int kv_source_verdict_encode(enum kv_source_verdict verdict);
+enum kv_source_verdict kv_source_verdict_decode(int err);
+
+/* A source that lags behind `least` fails with ERR_STALE. */
 struct kv_patch_wish {
 	uint64_t least;	 /* the patch must reach this slot, above `base`; 0: a whole copy instead */
 	uint64_t base;	 /* the slot of the receiver's engine */
 	bool of_anyone;	 /* otherwise a follower sends a learner to its leader */
-	bool unless_log; /* ERR_EXISTS if the source's log continues `base` */
+	bool unless_log; /* KV_SOURCE_USE_LOG if the source's log continues `base` */
 };
 
 struct kv_snapshot_request {

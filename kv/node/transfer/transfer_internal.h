@@ -3,6 +3,7 @@
 #define PAXFS_KV_TRANSFER_INTERNAL_H
 
 #include "kv/engine/engine_patch.h"
+#include "kv/node/node_await.h"
 #include "kv/node/node_internal.h"
 #include "kv/node/transfer/snapshot_wire.h"
 
@@ -44,20 +45,63 @@ struct snapshot_source {
 	int err;
 };
 
+/* README.md, "Kinds and stages", has the diagram. */
+enum transfer_stage {
+	TRANSFER_IDLE,
+	TRANSFER_ASKING,
+	TRANSFER_STAGING,
+	TRANSFER_FLUSHING,
+	TRANSFER_REPLACING,
+	TRANSFER_DECIDING,
+	TRANSFER_MOVING,
+	TRANSFER_INSTALLED,
+	TRANSFER_DROPPING,
+	TRANSFER_STAGES,
+};
+
+enum transfer_insistence { /* when the receiver repeats the call that opens a transfer */
+	ASKS_ONCE,
+	ASKS_WHILE_ANSWERED,
+	ASKS_ALWAYS,
+};
+
+/* The functions run on the fetch's fiber. An error drops the transfer. */
+struct transfer_kind {
+	enum transfer_insistence insistence;
+	int (*begin)(struct snapshot_fetch *f); /* before the first call; may be NULL */
+	int (*fits)(struct snapshot_fetch *f, const struct kv_snapshot_reply *offer);
+	/* All chunks are staged, and a flush is ordered. After 0, the engine has the new state. */
+	int (*finish)(struct snapshot_fetch *f);
+};
+
+enum fetch_goal {
+	FETCH_CATCH_UP, /* patches or snapshots, until the log reaches the replica */
+	FETCH_ONE_PATCH,
+	FETCH_REPAIR, /* one snapshot, which replaces a damaged state */
+};
+
+enum fetch_cancel {
+	FETCH_GOES_ON,
+	FETCH_UNWANTED,
+	FETCH_GAVE_WAY, /* to another source or group */
+};
+
 struct snapshot_fetch {
 	struct node_group *group;
 	uint32_t from;
 	struct fiber *fiber;
-	bool canceled;
-	bool repair; /* the state replaces a damaged one */
-	bool only_patch;
-	bool stuck;	 /* the state took no entries when the patch began */
-	bool rejected;	 /* a job of the running transfer has failed */
-	bool job_out;	 /* a job of the apply thread is under way */
-	bool waiting;	 /* the fiber waits for it */
+	enum fetch_goal goal;
+	enum fetch_cancel canceled;
+	struct node_await job;
 	bool unanswered; /* its last call */
-	bool gave_way;	 /* canceled for another source or group */
-	int job_err;
+	bool stuck;	 /* the state took no entries when the patch began */
+
+	/* Of the running transfer, or else the last one: */
+	const struct transfer_kind *kind;
+	enum transfer_stage stage;
+	enum kv_source_verdict verdict;
+	bool rejected; /* this node cannot use what it has got */
+	uint64_t flush_ticket;
 
 	struct kv_patch_wish patch;
 	uint64_t installed; /* bytes of its earlier transfers */
@@ -66,7 +110,7 @@ struct snapshot_fetch {
 	uint64_t transfer, chunk;
 	uint64_t applied; /* the snapshot's slot */
 	uint64_t bytes, bytes_total;
-	uint64_t pushed, staged; /* of `bytes`: given to the apply thread; in the engine */
+	uint64_t pushed, staged; /* of `bytes`: given to the apply thread; and waited for */
 };
 
 static inline bool learns(const struct node_group *g, uint32_t node)
@@ -74,22 +118,39 @@ static inline bool learns(const struct node_group *g, uint32_t node)
 	return !kv_members_have(&g->node->roster.groups[g->id].members, node);
 }
 
+static inline bool is_learner(const struct node_group *g)
+{
+	return learns(g, g->node->cfg.id);
+}
+
 static inline const char *transfer_name(const struct kv_patch_wish *patch)
 {
 	return patch->least ? "patch" : "snapshot";
 }
 
-/* ---- snapshot_fetch.c: on the fetch's fiber ---- */
-int kv__fetch_job(struct snapshot_fetch *f, enum kv_job_kind kind); /* and waits for it */
-int kv__fetch_once(struct snapshot_fetch *f); /* one transfer from f->from, up to its install */
+/* ---- transfer_receive.c: on the fetch's fiber ---- */
+/* One transfer from f->from. It ends in TRANSFER_INSTALLED, or with an error in TRANSFER_IDLE. */
+int kv__transfer_run(struct snapshot_fetch *f, const struct transfer_kind *kind);
+void kv__transfer_enter(struct snapshot_fetch *f, enum transfer_stage stage);
+/* Schedules a job of the current stage. No other job may be under way. */
+void kv__transfer_push(struct snapshot_fetch *f, enum kv_job_kind kind);
+int kv__transfer_job(struct snapshot_fetch *f, enum kv_job_kind kind); /* and waits for it */
+int kv__transfer_await_flush(const struct snapshot_fetch *f);
+int kv__transfer_note_slot(struct snapshot_fetch *f); /* in the file `installed` */
+
+/* ---- snapshot_kinds.c ---- */
+extern const struct transfer_kind kv__snapshot_kind;
+extern const struct transfer_kind kv__repair_kind;
 
 /* ---- patch_fetch.c ---- */
 bool kv__patch_trusts(const struct node_group *g); /* its slot says what its state holds */
 bool kv__patch_takes(const struct node_group *g);
-/* Installs one patch. ERR_EXISTS: it needs no further one. ERR_UNSUPPORTED: it needs a whole copy,
- * and should ask f->from. */
-int kv__patch_fetch(struct snapshot_fetch *f);
-int kv__patch_finish(struct snapshot_fetch *f); /* the patch is staged, and `installed` written */
+enum patch_outcome {
+	PATCH_TRIED,	  /* one patch is installed, unless *err says why not */
+	PATCH_USE_LOG,	  /* the replica needs no further patch */
+	PATCH_TAKE_WHOLE, /* from f->from */
+};
+enum patch_outcome kv__patch_fetch(struct snapshot_fetch *f, int *err);
 
 /* ---- transfer_pace.c ---- */
 bool kv__source_can_patch(const struct node_group *g, uint64_t slot); /* a replica at that slot */

@@ -74,7 +74,7 @@ static void repair(uint32_t id)
 	CHECK_OK(kv_replica_may_repair(m->replica, slot));
 	STAILQ_FOREACH(w, &m->jobs, link)
 		if (!STAILQ_NEXT(w, link))
-			container_of(w, struct kv_job, work)->flag = true;
+			container_of(w, struct kv_job, work)->install.over_damage = true;
 	krf_settle(&f);
 	kv_replica_repaired(m->replica, slot, now());
 	CHECK_OK(kv_replica_refused(m->replica, NULL));

@@ -637,7 +637,7 @@ static void an_old_snapshot_is_dropped(void)
 	STAILQ_INSERT_TAIL(&m->jobs, &job->work, link);
 	job = kv_job_new(KV_JOB_INSTALL_FINISH, m->apply);
 	job->owner = m->replica;
-	job->slot = slot;
+	job->install.slot = slot;
 	STAILQ_INSERT_TAIL(&m->jobs, &job->work, link);
 	krf_settle(&f);
 	t = (struct kv_time){f.now_ns, f.now_ns};

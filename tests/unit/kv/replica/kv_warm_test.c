@@ -120,7 +120,7 @@ static void *warm(void *unused)
 static void miss(void)
 {
 	kv_apply_probe(job);
-	CHECK_TRUE(job->warmer.missed);
+	CHECK_TRUE(job->read.warmer.missed);
 	CHECK_INT_EQ(pthread_create(&reader, NULL, warm, NULL), 0);
 	while (disk->holds && disk->held == 0)
 		sched_yield();
@@ -144,7 +144,7 @@ static size_t run_without_the_disk(void)
 	miss();
 	pthread_join(reader, NULL);
 	kv_apply_probe(job);
-	CHECK_TRUE(job->warmer.missed == disk->lacks_nowait);
+	CHECK_TRUE(job->read.warmer.missed == disk->lacks_nowait);
 	kv_apply_run(job, f.now_ns);
 	CHECK_INT_EQ(disk->in_line, 0);
 	reply = STAILQ_FIRST(&job->results);
@@ -188,7 +188,7 @@ static void scans_read_only_the_blobs_that_their_job_reads(void)
 	ask(&(struct txn_read){TXN_SCAN, block(290), block(FILES), .limit = TXN_SCAN_OUTLINES}, 1);
 	disk->tables = false;
 	kv_apply_probe(job);
-	CHECK_FALSE(job->warmer.missed);
+	CHECK_FALSE(job->read.warmer.missed);
 	kv_job_free(job);
 	ask(&(struct txn_read){TXN_SCAN, block(10), block(FILES), .limit = 5}, 1);
 	CHECK_TRUE(run_without_the_disk() > 5 * 8000);
@@ -199,7 +199,7 @@ static void only_the_probe_misses(void)
 {
 	ask_for_block(200);
 	kv_apply_probe(job);
-	CHECK_TRUE(job->warmer.missed);
+	CHECK_TRUE(job->read.warmer.missed);
 	kv_apply_run(job, f.now_ns);
 	CHECK_TRUE(!job->fatal && disk->in_line > 0);
 	kv_job_free(job);

@@ -140,9 +140,9 @@ static struct paxos_entry *next_entry(void)
 
 	m->hold_jobs = true;
 	krf_settle(&f);
-	while (!(e = container_of(STAILQ_FIRST(&m->jobs), struct kv_job, work)->entry))
+	while (container_of(STAILQ_FIRST(&m->jobs), struct kv_job, work)->kind != KV_JOB_ENTRY)
 		CHECK_TRUE(krf_run_job(&f, 1));
-	(void)paxos_entry_ref(e);
+	e = paxos_entry_ref(container_of(STAILQ_FIRST(&m->jobs), struct kv_job, work)->entry);
 	m->hold_jobs = false;
 	krf_settle(&f);
 	return e;

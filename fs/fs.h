@@ -129,6 +129,7 @@ struct fs_options {
 	bool cache_fsync; /* changes return from memory, under claims (claim/README.md) */
 	uint64_t flush_wait_ns; /* a call waits so long for a flush, then ERR_TIMEOUT; 0: no limit */
 	struct fs_trail *trail; /* borrowed; see handover/fs_handover.h; may be NULL */
+	struct fs_fence *fence; /* borrowed; see fence/fs_fence.h; may be NULL */
 };
 
 /* Makes the root directory, which belongs to @owner, etc.; conditional, so that a second run finds

@@ -233,6 +233,19 @@ int fs__background(struct fs *fs, void (*run)(struct fs *fs, struct fs_task *t),
 /* Sleeps; false when the file system is closing. */
 bool fs__task_sleep(struct fs_task *t, uint64_t ns);
 
+/* ---- fence/fs_fence.c ---- */
+
+struct fs_author {	 /* of changes that wait in memory */
+	uint32_t thread; /* 0: unknown, or several */
+	bool noted;
+	bool suspect;	/* locks were lost while they waited ... */
+	uint64_t lifts; /* ... when the fence had this count */
+};
+/* ERR_LOCK_LOST if @a, or with NULL the running call, is fenced. Blocks only while a fence stands. */
+int fs__fence_check(struct fs *fs, const struct fs_author *a);
+void fs__author_note(struct fs *fs, struct fs_author *a);    /* the running call adds a change */
+bool fs__author_suspect(struct fs *fs, struct fs_author *a); /* false: nobody can clear it */
+
 /* ---- one call ---- */
 
 struct fs_op {
@@ -244,6 +257,7 @@ struct fs_op {
 	fs_ino written; /* the transaction raises the data version of this one; 0: of none */
 	fs_ino guard;	/* it changes the contents of this one: not once locks of it are lost; 0: none */
 	uint64_t session; /* what it says is of this one: sent under it, or ERR_SESSION; 0: of any */
+	const struct fs_author *author; /* borrowed; NULL: the running call */
 };
 
 void fs__op_begin(struct fs_op *op, struct fs *fs);

@@ -28,6 +28,7 @@ void fs__op_begin(struct fs_op *op, struct fs *fs)
 	op->epoch = fs->epoch;
 	op->guard = op->written = 0;
 	op->session = 0;
+	op->author = NULL;
 	txn_mini_init(&op->m);
 	txn_result_init(&op->r);
 }
@@ -88,6 +89,8 @@ int fs__op_exec(struct fs_op *op)
 	bool writes = op->m.mut_count > 0;
 	int err = 0;
 
+	if (writes && op->m.purpose == TXN_FOR_PROGRAM)
+		err = fs__fence_check(fs, op->author);
 	while (!err && writes && fs->handover.paused)
 		err = fs__wait(&fs->handover.resumed);
 	if (!err && fs->epoch != epoch)

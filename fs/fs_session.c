@@ -1,6 +1,7 @@
 /* What follows when others have closed this mount's session and the client has another one (README.md,
  * "Sessions"): locks are lost, and who took them learns it; what is open without a name is held anew. */
 #include "fs/claim/claim.h"
+#include "fs/fence/fs_fence.h"
 #include "fs/handover/handover_internal.h"
 #include "fs/lock/lock_internal.h"
 #include "fs/pending/pending.h"
@@ -194,6 +195,8 @@ static void lose_locks(struct fs *fs, struct fs_session_report *r)
 {
 	struct lock_node *n;
 
+	if (fs->o.fence)
+		fs_fence_raise(fs->o.fence);
 	if (!fs->locks)
 		return;
 	for (n = fs->locks->nodes; n; n = n->hh.next) {

@@ -219,8 +219,10 @@ int fs__pending_write(struct fs_file *f, uint64_t epoch, uint64_t offset, struct
 	if (!fs->o.cache_close)
 		return 0;
 	for (;;) {
-		int err = fs__locks_lost(fs, n->ino, epoch) ? ERR_LOCK_LOST : fs__file_failure(f);
+		int err = fs__fence_check(fs, NULL);
 
+		if (!err)
+			err = fs__locks_lost(fs, n->ino, epoch) ? ERR_LOCK_LOST : fs__file_failure(f);
 		if (err)
 			return err;
 		if (!write_may_wait(f, offset, data.len, how))
@@ -239,6 +241,7 @@ int fs__pending_write(struct fs_file *f, uint64_t epoch, uint64_t offset, struct
 			return err;
 	}
 	add_write(fs, b, offset, data, how->writer);
+	fs__author_note(fs, &b->author);
 	*pending = true;
 	if (how->pending)
 		*how->pending = true;
@@ -304,6 +307,8 @@ int fs__pending_setattr(struct fs *fs, fs_ino ino, unsigned set, const struct fs
 	if (!setattr_may_wait(fs, fs__node_find(fs, ino), set, in))
 		return before_setattr(fs, ino, set, in);
 	err = fs_getattr(fs, ino, &a); /* for the answer, and for a fresh node->seen */
+	if (!err)
+		err = fs__fence_check(fs, NULL);
 	if (err)
 		return err;
 	n = fs__node_find(fs, ino);
@@ -311,6 +316,7 @@ int fs__pending_setattr(struct fs *fs, fs_ino ino, unsigned set, const struct fs
 		return before_setattr(fs, ino, set, in);
 	b = filling(n) ? filling(n) : fs__batch_new(fs, n, epoch);
 	add_setattr(fs, b, set, in, w);
+	fs__author_note(fs, &b->author);
 	show_batch(b, &a);
 	if (out)
 		*out = a;

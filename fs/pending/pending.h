@@ -17,6 +17,7 @@ struct fs_batch { /* what one transaction will carry */
 	struct fs_node *node;
 	uint64_t number; /* rises through the mount */
 	uint64_t epoch;	 /* of its first change */
+	struct fs_author author;
 	bool due, flying;
 	struct env_timer timer;
 	TAILQ_ENTRY(fs_batch) link;

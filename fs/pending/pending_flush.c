@@ -160,6 +160,7 @@ static int send_batch(struct fs *fs, struct fs_batch *b)
 	fs__op_begin(&x.op, fs);
 	x.op.epoch = b->epoch;
 	x.op.guard = b->node->ino;
+	x.op.author = &b->author;
 	do
 		err = fs->pending.given_up ? ERR_CANCELED : try_flush(&x);
 	while (fs__op_again(&x.op, &err));
@@ -348,13 +349,14 @@ void fs__pending_hurry(struct fs *fs)
 	fs__batch_due(b);
 }
 
-/* The fence of fs__op_exec fails them. */
+/* fs__op_exec fails them, unless it finds that their author has lost no lock. */
 void fs__pending_doom(struct fs *fs)
 {
 	struct fs_batch *b;
 
 	TAILQ_FOREACH(b, &fs->pending.batches, link)
-	b->node->lost_epoch = fs->epoch;
+		if (!fs__author_suspect(fs, &b->author))
+			b->node->lost_epoch = fs->epoch;
 	fs__pending_hurry(fs);
 }
 

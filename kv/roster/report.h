@@ -97,7 +97,7 @@ const struct kv_group_report *kv_report_group(const struct kv_report *r, uint32_
 struct kv_survey {
 	const struct kv_report *of[NODES_MAX]; /* by id; borrowed; each fits. NULL: it is silent */
 	bool rests[GROUPS_MAX]; /* the last step for this group is young, or has failed: plan none */
-	bool pin_waits;		/* group 0 does not go to its pinned leader yet */
+	bool heir_waits[NODES_MAX]; /* group 0 does not go to this node yet */
 	bool shunned[GROUPS_MAX]; /* a shard's move to this group has just failed: plan none */
 };
 

@@ -7,8 +7,6 @@
 
 #define BUSY_NS (40 * NS_PER_MS) /* between polls of nodes that take part in a change */
 
-#define PIN_DELAY_NS (5 * NS_PER_S)
-
 _Static_assert(KV_SILENT_NS > 3 * KV_POLL_NS, "two lost polls make no node silent");
 
 struct kv_steward *kv_steward_new(const struct kv_steward_config *cfg, uint64_t now_ns)
@@ -17,7 +15,7 @@ struct kv_steward *kv_steward_new(const struct kv_steward_config *cfg, uint64_t 
 
 	s->cfg = *cfg;
 	s->now_ns = now_ns;
-	s->pin_after_ns = now_ns + PIN_DELAY_NS;
+	s->began_ns = now_ns;
 	return s;
 }
 
@@ -85,16 +83,6 @@ uint64_t steward__silence(const struct kv_steward *s, uint32_t node)
 	return s->now_ns > heard ? s->now_ns - heard : 0;
 }
 
-/* If the pinned leader of group 0 stalls, it hands the group back, and the new steward knows of no
- * failed attempt. So each steward waits a while, and until that node has applied the reign's start. */
-static bool pin_waits(const struct kv_steward *s)
-{
-	const struct kv_group_report *pinned =
-		kv_survey_replica(&s->survey, s->cfg.roster->groups[0].leader, 0);
-
-	return s->now_ns < s->pin_after_ns || !pinned || pinned->applied < s->cfg.commit;
-}
-
 static void survey(struct kv_steward *s, uint64_t now_ns)
 {
 	const struct kv_roster *r = s->cfg.roster;
@@ -111,12 +99,12 @@ static void survey(struct kv_steward *s, uint64_t now_ns)
 		}
 		s->survey.of[id] =
 			n->report.groups && steward__silence(s, id) < KV_SILENT_NS ? &n->report : NULL;
+		s->survey.heir_waits[id] = steward__heir_waits(s, id);
 	}
 	for (uint32_t i = 0; i < r->group_count; i++) {
 		s->survey.rests[i] = now_ns < s->groups[i].rest_until_ns;
 		s->survey.shunned[i] = now_ns < s->groups[i].shun_until_ns;
 	}
-	s->survey.pin_waits = pin_waits(s);
 }
 
 bool steward__has_overview(const struct kv_steward *s)
@@ -182,7 +170,8 @@ static void note_owner(const struct kv_steward *s, struct kv_access *a)
 	a->owner = s->cfg.owner;
 }
 
-/* A group that is born on lost nodes never gets a leader. The survey drops a silent node soon. */
+/* A group that is born on lost nodes never gets a leader. A founder that has just missed a poll holds
+ * up the birth until the survey drops it. The planner then takes it only for lack of other nodes. */
 static bool founders_answer(const struct kv_steward *s, const struct kv_roster *next)
 {
 	for (uint32_t group = s->cfg.roster->group_count; group < next->group_count; group++) {
@@ -190,6 +179,8 @@ static bool founders_answer(const struct kv_steward *s, const struct kv_roster *
 		uint32_t connected = 0;
 
 		for (uint32_t i = 0; i < founders->count; i++) {
+			if (!s->survey.of[founders->ids[i]])
+				continue;
 			if (steward__silence(s, founders->ids[i]) > KV_POLL_NS + KV_POLL_NS / 4)
 				return false;
 			connected += !s->nodes[founders->ids[i]].disconnected;
@@ -416,7 +407,7 @@ int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t no
 	if (!err && q->op == KV_STEER_LEAD)
 		s->groups[q->group].rest_until_ns = s->groups[q->group].rest_ns = 0;
 	if (!err && q->op == KV_STEER_LEAD && q->group == 0)
-		s->pin_after_ns = 0;
+		s->urged = q->node;
 	kv_roster_release(&next);
 	return err;
 }

@@ -27,9 +27,18 @@ struct kv_steward_io { /* only poll may call the steward: kv_steward_report */
 	void (*note)(void *ctx, const char *line);	/* for the node's log */
 };
 
+/* A slow heir hands group 0 back, and that ends the reign which would have learned from it. So a node
+ * keeps one of these for each other node, from one of its stewards to the next. */
+struct kv_heir {
+	uint64_t boot;	     /* of the heir */
+	uint64_t ordered_ns; /* when this node last handed it the group */
+	uint64_t pause_ns;   /* from the start of a later reign to the next try */
+};
+
 struct kv_steward_config {
 	const struct kv_roster *roster; /* borrowed; always the latest */
 	uint64_t commit;		/* of group 0, when this leader began to serve */
+	struct kv_heir *heirs;		/* borrowed; NODES_MAX of them, by id. May be NULL */
 	uint64_t dead_after_ns;
 	bool has_owner; /* its node has one, so the store is local at least */
 	uint32_t owner;

@@ -32,7 +32,8 @@ struct kv_steward {
 	uint64_t asking_ns;	/* when that operator began to ask */
 	uint32_t handing;	/* the group whose hand-over is awaited, */
 	uint64_t handing_until_ns; /* or 0 */
-	uint64_t pin_after_ns;	   /* from then on, group 0 may go to its pinned leader */
+	uint64_t began_ns;
+	uint32_t urged; /* an operator has chosen this leader of group 0 in this reign; or 0 */
 	struct kv_survey survey;
 	struct steward_node nodes[NODES_MAX];
 	struct steward_group groups[GROUPS_MAX];
@@ -48,6 +49,10 @@ const struct kv_group_report *steward__newest(const struct kv_steward *s, uint32
 void steward__order_change(struct kv_steward *s, uint32_t group, const struct kv_members *to);
 void steward__drive(struct kv_steward *s, struct kv_roster *next, uint32_t group);
 void steward__plan(struct kv_steward *s, struct kv_roster *next);
+
+/* ---- steward_heir.c: the next leader of group 0 ---- */
+bool steward__heir_waits(const struct kv_steward *s, uint32_t node);
+void steward__note_heir(struct kv_steward *s, uint32_t node); /* it is ordered to lead */
 
 /* ---- steward_shards.c ---- */
 void steward__tend_shards(struct kv_steward *s, struct kv_roster *next);

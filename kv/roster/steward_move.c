@@ -241,6 +241,8 @@ static void hand_over(struct kv_steward *s, const struct kv_roster *r, const str
 	if (s->groups[step->group].heir == step->leader)
 		rest(s, step->group);
 	s->groups[step->group].heir = step->leader;
+	if (step->group == 0)
+		steward__note_heir(s, step->leader);
 	s->handing = step->group;
 	s->handing_until_ns = s->now_ns + HANDING_NS;
 	s->cfg.io->order(s->cfg.ctx, kv_survey_leader(&s->survey, r, step->group), &o);

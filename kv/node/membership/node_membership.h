@@ -24,6 +24,7 @@ struct node_membership {
 	struct env_timer tend_timer;
 	struct kv_steward *steward;
 	paxos_ballot steward_reign;
+	struct kv_heir heirs[NODES_MAX];
 	void (*on_decision)(void *ctx, const char *line); /* may be NULL */
 	void *decision_ctx;
 	uint64_t polled_ns, measured_ns;

@@ -23,6 +23,11 @@ static uint32_t leads_at_most(const struct plan_node *n)
 
 /* ---- repairs ---- */
 
+static bool must_wait(const struct plan *p, const struct plan_group *g, uint32_t heir)
+{
+	return g->id == 0 && p->survey->heir_waits[heir];
+}
+
 static uint32_t successor(const struct plan *p, const struct plan_group *g)
 {
 	uint32_t best = 0, lowest = UINT32_MAX;
@@ -33,7 +38,7 @@ static uint32_t successor(const struct plan *p, const struct plan_group *g)
 
 		/* Equals take turns, for the counts do not show young steps. */
 		rank = rank * GROUP_REPLICAS_MAX + (g->id + i) % g->members.count;
-		if (g->health[i] <= PLAN_YOUNG && rank < lowest) {
+		if (g->health[i] <= PLAN_YOUNG && rank < lowest && !must_wait(p, g, n->id)) {
 			lowest = rank;
 			best = n->id;
 		}
@@ -47,7 +52,7 @@ bool plan__repair_leaders(const struct plan *p, struct kv_step *out)
 		if (!g->calm)
 			continue;
 		if (g->wish != g->leader && kv_members_have(&g->members, g->wish) &&
-		    plan__health(g, g->wish) == PLAN_FIT && (g->id != 0 || !p->survey->pin_waits)) {
+		    plan__health(g, g->wish) == PLAN_FIT && !must_wait(p, g, g->wish)) {
 			hand_over(g, g->wish, out);
 			return plan__because(out, "an operator chose node %u", g->wish);
 		}

@@ -8,6 +8,8 @@ static struct kv_steward *steward;
 static uint64_t now_ns;
 static uint32_t heir; /* of group 0, in the last order */
 static uint32_t stalled; /* the node that has applied nothing of group 0 */
+static uint32_t down;	 /* the node that sends no reports */
+static struct kv_heir heirs[NODES_MAX];
 
 static void on_poll(void *ctx, uint32_t node, bool with_roster)
 {
@@ -45,6 +47,8 @@ static void second(void)
 		struct buf b = BUF_INIT;
 		struct kv_report r;
 
+		if (id == down)
+			continue;
 		kv_report_encode(&b, &pw.reports[id]);
 		CHECK_OK(kv_report_decode(buf_slice(&b), &r));
 		r.groups[0].applied = id != stalled;
@@ -54,19 +58,35 @@ static void second(void)
 	(void)kv_steward_tick(steward, now_ns);
 }
 
-static void begin(void)
+static void begin_reign(void)
 {
 	static const struct kv_steward_io io = {
 		.poll = on_poll, .order = on_order, .propose = on_propose, .note = on_note};
 
-	sw_begin(4, 2);
+	heir = 0;
+	kv_steward_free(steward);
+	steward = kv_steward_new(&(struct kv_steward_config){.roster = &pw.roster,
+							     .commit = 1,
+							     .heirs = heirs,
+							     .dead_after_ns = 600 * NS_PER_S,
+							     .io = &io},
+				 now_ns);
+	second();
+}
+
+static void begin_with(uint32_t nodes)
+{
+	sw_begin(nodes, 2);
 	pw.roster.version = 9;
 	pw.roster.balance = false;
-	heir = stalled = 0;
-	kv_steward_free(steward);
-	steward = kv_steward_new(
-		&(struct kv_steward_config){.roster = &pw.roster, .commit = 1, .io = &io}, now_ns);
-	second();
+	stalled = down = 0;
+	memset(heirs, 0, sizeof(heirs));
+	begin_reign();
+}
+
+static void begin(void)
+{
+	begin_with(4);
 }
 
 static void ask(struct kv_steer q)
@@ -119,6 +139,23 @@ static void a_birth_needs_a_majority_of_connected_founders(void)
 	}
 }
 
+static void a_group_is_born_while_a_needed_node_is_down(void)
+{
+	struct kv_steer q = {.op = KV_STEER_GROUPS, .number = 3};
+
+	begin_with(3);
+	pw.roster.reshaped = true;
+	down = 3;
+	for (unsigned i = 0; i < 4; i++)
+		second();
+	kv_steward_disconnected(steward, 2);
+	CHECK_ERR(kv_steward_steer(steward, &q, now_ns, NULL), ERR_BUSY);
+	CHECK_INT_EQ(pw.roster.group_count, 3);
+	second();
+	ask(q);
+	CHECK_INT_EQ(pw.roster.groups[3].founders.ids[2], down);
+}
+
 static uint32_t follower_of_group_0(void)
 {
 	const uint32_t *ids = pw.roster.groups[0].members.ids;
@@ -155,6 +192,69 @@ static void a_new_pin_takes_effect_at_once(void)
 	ask((struct kv_steer){.op = KV_STEER_LEAD, .node = follower_of_group_0()});
 	second();
 	CHECK_INT_EQ(heir, follower_of_group_0());
+}
+
+/* Group 0 has come back to this node. Returns the seconds until the node hands it over again. */
+static unsigned next_reign(void)
+{
+	unsigned seconds = 1;
+
+	for (begin_reign(); !heir && seconds < 1000; seconds++)
+		second();
+	return seconds;
+}
+
+static void a_slow_pinned_leader_gets_group_0_ever_less_often(void)
+{
+	static const unsigned pauses[] = {5, 5, 10, 20, 40, 80, 160, 320, 640, 640};
+
+	begin();
+	pw.roster.groups[0].leader = follower_of_group_0();
+	for (size_t i = 0; i < sizeof(pauses) / sizeof(pauses[0]); i++)
+		CHECK_INT_EQ(next_reign(), pauses[i]);
+}
+
+static void a_restart_an_hour_or_an_operator_ends_that_pause(void)
+{
+	struct kv_steer lead = {.op = KV_STEER_LEAD};
+
+	begin();
+	lead.node = follower_of_group_0();
+	ask(lead);
+	for (unsigned way = 0; way < 3; way++) {
+		for (unsigned i = 0; i < 3; i++)
+			(void)next_reign();
+		pw.reports[lead.node].boot += way == 0;
+		now_ns += way == 1 ? 3601 * NS_PER_S : 0;
+		if (way == 2) {
+			begin_reign();
+			CHECK_OK(kv_steward_steer(steward, &lead, now_ns, NULL));
+			second();
+			CHECK_INT_EQ(heir, lead.node);
+		}
+		CHECK_INT_EQ(next_reign(), 5);
+	}
+}
+
+static void a_draining_leader_passes_over_a_stalled_or_slow_heir(void)
+{
+	uint32_t first;
+
+	begin_with(3);
+	pw_set_leader(0, 1);
+	pw_set_leader(1, 2);
+	pw_set_leader(2, 3);
+	pw_node(1)->state = KV_NODE_DRAINING;
+	CHECK_INT_EQ(next_reign(), 1);
+	first = heir;
+	CHECK_INT_EQ(next_reign(), 1);
+	CHECK_TRUE(heir != first);
+	CHECK_INT_EQ(next_reign(), 5);
+
+	memset(heirs, 0, sizeof(heirs));
+	stalled = first;
+	CHECK_INT_EQ(next_reign(), 1);
+	CHECK_TRUE(heir != first);
 }
 
 static void a_repair_undoes_a_move(void)
@@ -245,6 +345,10 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_new_steward_waits_before_it_follows_a_pin),
 	CHECK_TEST(group_0_does_not_return_to_a_stalled_node),
 	CHECK_TEST(a_new_pin_takes_effect_at_once),
+	CHECK_TEST(a_group_is_born_while_a_needed_node_is_down),
+	CHECK_TEST(a_slow_pinned_leader_gets_group_0_ever_less_often),
+	CHECK_TEST(a_restart_an_hour_or_an_operator_ends_that_pause),
+	CHECK_TEST(a_draining_leader_passes_over_a_stalled_or_slow_heir),
 	CHECK_TEST(a_repair_undoes_a_move),
 	CHECK_TEST(a_full_member_of_the_target_undoes_it),
 	CHECK_TEST(a_member_that_falls_behind_undoes_a_move),

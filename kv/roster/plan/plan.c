@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/err.h"
+#include "kv/roster/kept.h"
 #include "kv/roster/plan/plan_internal.h"
 
 #define LEVEL_OF_MOVES 2u
@@ -187,6 +188,8 @@ int kv_plan_check_room(const struct kv_roster *r, const struct kv_survey *s, uin
 	if (!s->of[node])
 		return msg_set(m, ERR_CONDITION,
 			       "node %u does not answer: start it, or choose another", node);
+	if (kv_is_kept(s, r, group, node))
+		return kv_kept_check(s, r, group, &(struct kv_members){1, {node}}, m);
 	p = plan__new(r, s);
 	if (!plan__may_take(p, &p->groups[group], p->node[node]))
 		err = msg_set(m, ERR_CONDITION, "node %u %s: choose another", node,

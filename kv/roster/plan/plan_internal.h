@@ -159,6 +159,9 @@ plan__fullness(const struct plan_node *n); /* by how much its last replica adds 
 /* The best new member for index @at of @m, which may be m->count; 0: there is none. */
 uint32_t plan__choose(const struct plan *p, const struct plan_group *g, const struct kv_members *m,
 		      uint32_t at);
+/* Does a kept copy forbid the members @to? */
+bool plan__risks_kept_copy(const struct plan *p, const struct plan_group *g,
+			   const struct kv_members *to);
 /* Fills all of @out but `why`. False: this change cannot begin now. */
 bool plan__change(const struct plan *p, const struct plan_group *g, const struct kv_members *to,
 		  struct kv_step *out);

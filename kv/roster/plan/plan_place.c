@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "base/random.h"
+#include "kv/roster/kept.h"
 #include "kv/roster/plan/plan_internal.h"
 
 #define THRESHOLD                                                                                  \
@@ -65,7 +66,8 @@ static bool reports(const struct plan *p, const struct plan_group *g, const stru
 bool plan__may_take(const struct plan *p, const struct plan_group *g, const struct plan_node *n)
 {
 	return n->usable && !kv_members_have(&g->members, n->id) &&
-	       !reports(p, g, n, KV_HOLDS_DAMAGED);
+	       !reports(p, g, n, KV_HOLDS_DAMAGED) &&
+	       kv_report_group(p->survey->of[n->id], g->id)->kept != n->id;
 }
 
 bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
@@ -121,12 +123,25 @@ uint32_t plan__choose(const struct plan *p, const struct plan_group *g, const st
 	return best ? plan__prefer_space(p, g, m, at, p->node[best]) : 0;
 }
 
+/* A dead node may return. Only an operator gives its kept copy up, by replacing the node. */
+bool plan__risks_kept_copy(const struct plan *p, const struct plan_group *g,
+			   const struct kv_members *to)
+{
+	if (!kv_kept_node(p->survey, p->roster, g->id))
+		return false;
+	for (const uint32_t *id = g->members.ids; id < g->members.ids + g->members.count; id++)
+		if (!kv_members_have(to, *id) && p->node[*id]->state == KV_NODE_DEAD &&
+		    kv_is_kept(p->survey, p->roster, g->id, *id))
+			return true;
+	return kv_kept_bars(p->survey, p->roster, g->id, to) != 0;
+}
+
 bool plan__change(const struct plan *p, const struct plan_group *g, const struct kv_members *to,
 		  struct kv_step *out)
 {
 	uint32_t votes = 0, added = 0;
 
-	if (!g->calm)
+	if (!g->calm || plan__risks_kept_copy(p, g, to))
 		return false;
 	for (uint32_t i = 0; i < to->count; i++) {
 		votes += plan__votes(plan__health(g, to->ids[i]));
@@ -152,7 +167,8 @@ bool plan__may_spread(const struct plan *p, const struct plan_group *g)
 	for (uint32_t i = 0; i < g->members.count; i++)
 		if (g->health[i] >= PLAN_SILENT)
 			return false;
-	return g->leader && !g->pinned && !waits_for_nodes;
+	return g->leader && !g->pinned && !waits_for_nodes &&
+	       !kv_kept_node(p->survey, p->roster, g->id);
 }
 
 struct replica_at { /* a replica that the balancer may move */

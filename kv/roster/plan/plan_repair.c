@@ -42,7 +42,7 @@ static void drop_worst(const struct plan *p, const struct plan_group *g, struct 
 }
 
 /* Replaces the lost members, or else the leaving ones, as far as there are nodes. Returns the first.
- * A copy that a scrub has kept does not move, and must not hold up a repair. */
+ * A member that must stay because of a kept copy holds up no other. */
 static uint32_t replace(const struct plan *p, const struct plan_group *g, struct kv_members *m)
 {
 	uint32_t first = 0, dead = p->dead;
@@ -58,6 +58,10 @@ static uint32_t replace(const struct plan *p, const struct plan_group *g, struct
 			if (!heir)
 				return first;
 			m->ids[i] = heir;
+			if (plan__risks_kept_copy(p, g, m)) {
+				m->ids[i] = old;
+				continue;
+			}
 			dead = is_dead ? old : dead;
 			first = first ? first : old;
 		}
@@ -91,6 +95,8 @@ static bool repair(const struct plan *p, const struct plan_group *g, struct kv_s
 
 	while (to.count > wanted)
 		drop_worst(p, g, &to);
+	if (plan__risks_kept_copy(p, g, &to))
+		to = g->members;
 	if (p->node[g->leader]->transfers < PLAN_TRANSFERS_MAX) {
 		replaced = replace(p, g, &to);
 		grow(p, g, wanted, &to);

@@ -48,6 +48,72 @@ static void a_repair_does_not_wait_for_a_drain(void)
 	CHECK_INT_EQ(pw_holds(2) + pw_holds(3), 0);
 }
 
+/* Node 1 leads both groups, and says that node 2 has a kept copy of group 1. */
+static void begin_with_a_kept_copy(uint32_t spares)
+{
+	begin(5, spares, 1);
+	pw_set_leader(0, 1);
+	pw_set_leader(1, 1);
+	pw.reports[1].groups[1].kept = 2;
+}
+
+static void check_that_only_the_dead_member_goes(void)
+{
+	const struct kv_roster_group *group = &pw.roster.groups[1];
+
+	pw.survey.rests[0] = true;
+	CHECK_FALSE(pw_next()); /* a move that cannot end would delay the repair */
+	pw_lose(3, KV_NODE_DEAD);
+	start_all();
+	CHECK_INT_EQ(group->move, KV_MOVE_COPYING);
+	for (uint32_t id = 1; id <= 5; id++)
+		CHECK_INT_EQ(kv_members_have(&group->target, id), id != 3);
+}
+
+static void a_kept_copy_stays_and_holds_up_no_repair(void)
+{
+	for (uint32_t spares = 1; spares <= 2; spares++) {
+		begin_with_a_kept_copy(spares);
+		pw.reports[2].account = (struct kv_account){.known = true, .exhausted = true};
+		check_that_only_the_dead_member_goes();
+		begin_with_a_kept_copy(spares);
+		pw_node(2)->state = KV_NODE_DRAINING;
+		check_that_only_the_dead_member_goes();
+		begin_with_a_kept_copy(spares);
+		pw_lose(2, KV_NODE_DRAINING);
+		check_that_only_the_dead_member_goes();
+		begin_with_a_kept_copy(spares);
+		pw_lose(2, KV_NODE_DEAD);
+		check_that_only_the_dead_member_goes();
+		begin_with_a_kept_copy(spares);
+		pw.roster.replicas = 3;
+		check_that_only_the_dead_member_goes();
+	}
+}
+
+static void a_kept_copy_goes_with_a_replaced_node(void)
+{
+	begin_with_a_kept_copy(1);
+	pw_lose(2, KV_NODE_REPLACED);
+	pw_settle();
+	CHECK_INT_EQ(pw_holds(2), 0);
+}
+
+static void no_replica_moves_onto_a_kept_copy(void)
+{
+	struct msg m;
+
+	for (uint32_t kept = 4; kept <= 5; kept++) {
+		begin(3, 2, 1);
+		pw.reports[kept].groups[1].kept = kept;
+		CHECK_ERR(kv_plan_check_room(&pw.roster, &pw.survey, 1, kept, &m), ERR_CONDITION);
+		CHECK_CONTAINS(m.text, "differs");
+		pw_lose(3, KV_NODE_DEAD);
+		start_all();
+		CHECK_TRUE(kv_members_have(&pw.roster.groups[1].target, 4 + 5 - kept));
+	}
+}
+
 static void lost_members_are_replaced_and_silent_ones_are_not(void)
 {
 	begin(3, 3, 4);
@@ -260,6 +326,9 @@ static void a_chosen_member_needs_room(void)
 static const struct check_test tests[] = {
 	CHECK_TEST(a_draining_node_gives_up_leaderships_then_replicas),
 	CHECK_TEST(a_repair_does_not_wait_for_a_drain),
+	CHECK_TEST(a_kept_copy_stays_and_holds_up_no_repair),
+	CHECK_TEST(a_kept_copy_goes_with_a_replaced_node),
+	CHECK_TEST(no_replica_moves_onto_a_kept_copy),
 	CHECK_TEST(lost_members_are_replaced_and_silent_ones_are_not),
 	CHECK_TEST(a_damaged_replica_moves_alone),
 	CHECK_TEST(the_most_endangered_group_comes_first),

@@ -13,6 +13,7 @@ struct kv_steward *kv_steward_new(const struct kv_steward_config *cfg, uint64_t 
 {
 	struct kv_steward *s = mem_must_alloc(sizeof(*s));
 
+	CHECK(cfg->heirs != NULL);
 	s->cfg = *cfg;
 	s->now_ns = now_ns;
 	s->began_ns = now_ns;

@@ -38,7 +38,7 @@ struct kv_heir {
 struct kv_steward_config {
 	const struct kv_roster *roster; /* borrowed; always the latest */
 	uint64_t commit;		/* of group 0, when this leader began to serve */
-	struct kv_heir *heirs;		/* borrowed; NODES_MAX of them, by id. May be NULL */
+	struct kv_heir *heirs;		/* borrowed; NODES_MAX of them, by id */
 	uint64_t dead_after_ns;
 	bool has_owner; /* its node has one, so the store is local at least */
 	uint32_t owner;

@@ -13,9 +13,9 @@ _Static_assert(FORGET_NS > (GROUP_REPLICAS_MAX - 1) * PAUSE_NS_MAX,
 /* 0 unless an earlier reign has lately handed the group to the same process. */
 static uint64_t earned_pause_ns(const struct kv_steward *s, uint32_t node)
 {
-	const struct kv_heir *heir = s->cfg.heirs ? &s->cfg.heirs[node] : NULL;
+	const struct kv_heir *heir = &s->cfg.heirs[node];
 
-	if (!heir || heir->boot != s->nodes[node].report.boot || heir->ordered_ns > s->began_ns ||
+	if (heir->boot != s->nodes[node].report.boot || heir->ordered_ns > s->began_ns ||
 	    s->began_ns - heir->ordered_ns > FORGET_NS)
 		return 0;
 	return heir->pause_ns;
@@ -39,7 +39,7 @@ void steward__note_heir(struct kv_steward *s, uint32_t node)
 	uint64_t pause_ns = node == s->urged ? 0 : 2 * earned_pause_ns(s, node);
 
 	CHECK(!s->survey.heir_waits[node]);
-	if (!s->cfg.heirs || s->cfg.heirs[node].ordered_ns > s->began_ns)
+	if (s->cfg.heirs[node].ordered_ns > s->began_ns)
 		return;
 	s->cfg.heirs[node] = (struct kv_heir){
 		.boot = s->nodes[node].report.boot,

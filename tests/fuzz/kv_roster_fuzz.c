@@ -115,7 +115,9 @@ static void feed(struct kv_steward *s, struct slice item, uint64_t now_ns)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static const struct kv_steward_io io = {on_poll, on_order, on_propose, on_mark, on_note};
-	const struct kv_steward_config cfg = {.roster = &roster, .io = &io, .ctx = &roster};
+	struct kv_heir heirs[NODES_MAX] = {0};
+	const struct kv_steward_config cfg = {
+		.roster = &roster, .heirs = heirs, .io = &io, .ctx = &roster};
 	struct fuzz_in in = fuzz_in_of(data, size);
 	struct slice first = fuzz_item(&in);
 	uint64_t now_ns = NS_PER_S;

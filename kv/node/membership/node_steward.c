@@ -154,6 +154,7 @@ static struct kv_steward *steward(struct kv_node *n)
 						.mark = io_mark,
 						.note = io_note};
 	struct kv_steward_config cfg = {.roster = &n->roster,
+					.heirs = n->membership.heirs,
 					.dead_after_ns = n->cfg.dead_after_ns,
 					.has_owner = n->gate.owner != KV_NO_UID,
 					.owner = n->gate.owner,

@@ -251,11 +251,13 @@ static void of_two_requests_for_one_new_group_one_fails(void)
 	struct kv_steer first = {KV_STEER_GROUPS, .number = 4, .from = 4, .move = 77},
 			second = first;
 	struct buf proposed = BUF_INIT;
+	struct kv_heir heirs[NODES_MAX] = {0};
 	struct kv_steward *s;
 
 	begin();
 	s = kv_steward_new(
-		&(struct kv_steward_config){.roster = &pw.roster, .io = &io, .ctx = &proposed},
+		&(struct kv_steward_config){
+			.roster = &pw.roster, .heirs = heirs, .io = &io, .ctx = &proposed},
 		NS_PER_S);
 	for (uint32_t id = 1; id <= 3; id++)
 		kv_steward_report(s, &pw.reports[id], NS_PER_S);

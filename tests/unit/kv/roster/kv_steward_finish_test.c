@@ -83,7 +83,9 @@ static int run(const struct kv_steer *q)
 						.propose = on_propose,
 						.mark = on_mark,
 						.note = on_note};
-	const struct kv_steward_config cfg = {.roster = &roster, .dead_after_ns = UINT64_MAX, .io = &io};
+	struct kv_heir heirs[NODES_MAX] = {0};
+	const struct kv_steward_config cfg = {
+		.roster = &roster, .heirs = heirs, .dead_after_ns = UINT64_MAX, .io = &io};
 	struct kv_steward *s = kv_steward_new(&cfg, NS_PER_S);
 	int err = ERR_BUSY;
 

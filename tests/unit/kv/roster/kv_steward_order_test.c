@@ -39,9 +39,12 @@ static void on_order(void *ctx, uint32_t node, const struct kv_order *o)
 static bool orders_the_stop(void)
 {
 	static const struct kv_steward_io io = {.poll = on_poll, .order = on_order};
+	struct kv_heir heirs[NODES_MAX] = {0};
 	bool ordered = false;
 	struct kv_steward *s = kv_steward_new(
-		&(struct kv_steward_config){.roster = &roster, .io = &io, .ctx = &ordered}, NS_PER_S);
+		&(struct kv_steward_config){
+			.roster = &roster, .heirs = heirs, .io = &io, .ctx = &ordered},
+		NS_PER_S);
 
 	for (uint32_t id = 1; id <= NODES; id++) {
 		struct kv_report r = {.level = KV_LEVEL,

@@ -61,6 +61,9 @@ void kv__chores_cancel(struct kv_node *n)
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->list[i]->mover.chore.fiber)
 			fiber_interrupt(n->list[i]->mover.chore.fiber);
+	for (uint32_t i = 0; i < n->peers.count; i++)
+		if (n->peers.list[i]->clones.fiber)
+			fiber_interrupt(n->peers.list[i]->clones.fiber);
 	if (n->sessions.burier.fiber)
 		fiber_interrupt(n->sessions.burier.fiber);
 	if (n->sessions.inquirer.fiber)
@@ -77,6 +80,9 @@ bool kv__chores_run(const struct kv_node *n)
 {
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->list[i]->mover.chore.running)
+			return true;
+	for (uint32_t i = 0; i < n->peers.count; i++)
+		if (n->peers.list[i]->clones.checking)
 			return true;
 	return n->sessions.burier.running || n->sessions.inquirer.running ||
 	       n->sessions.keeper.running || n->sessions.closer.running || n->quotas.chore.running;

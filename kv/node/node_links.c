@@ -186,6 +186,8 @@ static void peer_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
 		kv__rescue_hear(p, f->body);
 	else if (f->type == KV_NODE_INTRO && !p->node->closed)
 		kv__gate_hear(p, f->body);
+	else if (f->type == KV_NODE_HELLO && !p->node->closed)
+		kv__hello_returned(p, f->body);
 	else if (f->type == KV_OBSERVE)
 		kv__probe_hear(p, f->body);
 }

@@ -32,24 +32,6 @@ bool kv__acknowledges(const struct paxos_message *m)
 	       m->type == PAXOS_ACCEPT;
 }
 
-void kv__note_ack(struct kv_node *n, struct node_peer *p, uint64_t boot,
-		  const struct paxos_message *m)
-{
-	bool now = boot == p->boot;
-	struct kv_acks *a;
-
-	if (!kv__acknowledges(m))
-		return;
-	a = acks_of(n, p, m->group);
-	if (!a)
-		return;
-	raise(now ? &a->ballot : &a->old_ballot, m->ballot);
-	if (m->type == PAXOS_ACCEPTED)
-		raise(now ? &a->slot : &a->old_slot, m->last);
-	else if (m->type == PAXOS_ACCEPT)
-		raise(now ? &a->slot : &a->old_slot, m->synced);
-}
-
 /* What was of its present boot is now of an earlier one. */
 static void new_boot(struct kv_node *n, struct node_peer *p, uint64_t boot)
 {
@@ -74,6 +56,35 @@ static bool boot_was_idle(const struct kv_node *n, const struct node_peer *p)
 		if (p->acks[i].ballot)
 			return false;
 	return true;
+}
+
+static bool comes_after(uint64_t boot, uint64_t other)
+{
+	return kv__boot_is_ordered(boot) && kv__boot_is_ordered(other) && kv__boot_later(boot, other);
+}
+
+/* A boot becomes the present one by its first acknowledgement. So a clone that only greets does not
+ * turn those of the running original into old ones, which the original's log lacked at its start.
+ * What a process sent before it died may arrive after the messages of the next one. */
+void kv__note_ack(struct kv_node *n, struct node_peer *p, uint64_t boot,
+		  const struct paxos_message *m)
+{
+	struct kv_acks *a;
+	bool now;
+
+	if (!kv__acknowledges(m))
+		return;
+	a = acks_of(n, p, m->group);
+	if (!a)
+		return;
+	if (boot != p->boot && (!p->boot || comes_after(boot, p->boot) || boot_was_idle(n, p)))
+		new_boot(n, p, boot);
+	now = boot == p->boot;
+	raise(now ? &a->ballot : &a->old_ballot, m->ballot);
+	if (m->type == PAXOS_ACCEPTED)
+		raise(now ? &a->slot : &a->old_slot, m->last);
+	else if (m->type == PAXOS_ACCEPT)
+		raise(now ? &a->slot : &a->old_slot, m->synced);
 }
 
 /* ---- the file `peers` ---- */
@@ -274,14 +285,17 @@ static void look_at_self(struct kv_node *n, const struct kv_hello *h)
 	}
 }
 
-/* The connection of another process that runs as the same node, at another address; or NULL. */
-static struct node_conn *twin_of(struct kv_node *n, const struct node_conn *c, const struct kv_hello *h)
+void kv__hello_returned(struct node_peer *p, struct slice body)
 {
-	for (struct node_conn *o = n->conns; o && c->address; o = o->hh.next)
-		if (o->peer == h->from && o->boot != h->boot && o->address &&
-		    strcmp(o->address, c->address) != 0)
-			return o;
-	return NULL;
+	struct kv_node *n = p->node;
+	struct kv_hello h;
+
+	if (kv_hello_decode(body, &h) != 0)
+		return;
+	if (memcmp(h.cluster, n->layout.cluster, KV_CLUSTER_ID_SIZE) == 0 && h.from == p->id &&
+	    h.to == n->cfg.id)
+		look_at_self(n, &h);
+	kv_hello_release(&h);
 }
 
 /* NULL: welcome. */
@@ -304,8 +318,10 @@ static const char *objection(struct kv_node *n, const struct node_conn *c, const
 		return "it looked for another node here: an address in the layout is wrong";
 	if (p->birth && p->birth != h->birth)
 		return "it has lost its former data directory";
-	if (twin_of(n, c, h))
-		return "another process runs as that node";
+	if (!kv__clones_admit(p, c->net, c->address, h->boot)) {
+		kv__send_hello(p, c->net, true); /* no link tells a clone what it lacks */
+		return "that node may still run at its recorded address";
+	}
 	return NULL;
 }
 
@@ -354,11 +370,12 @@ void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
 			p->birth = h.birth;
 			kv__flush_peers(n);
 		}
-		/* What a process sent before it died may arrive after the greeting of the next one. */
-		if (p->boot != h.boot && (kv__boot_later(h.boot, p->boot) || boot_was_idle(n, p)))
+		/* Only greetings tell the order of the random boots of early versions. */
+		if (p->boot && p->boot != h.boot &&
+		    !(kv__boot_is_ordered(h.boot) && kv__boot_is_ordered(p->boot)))
 			new_boot(n, p, h.boot);
 		look_at_self(n, &h);
-		if (c->address && h.boot == p->boot && n->roster.level > 1)
+		if (c->address && !p->net && n->roster.level > 1)
 			kv__peer_move(p, c->address);
 		if (p->net) /* only this node's greeting can tell an old copy what it has lost */
 			net_peer_hurry(p->net);

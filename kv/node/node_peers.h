@@ -3,6 +3,7 @@
 #ifndef PAXFS_KV_NODE_PEERS_H
 #define PAXFS_KV_NODE_PEERS_H
 
+#include "kv/node/membership/node_clones.h"
 #include "kv/node/node_clock.h"
 #include "kv/node/status/node_metrics.h"
 #include "kv/node/node_space.h"
@@ -30,13 +31,14 @@ struct node_peer { /* another node of the roster */
 	uint64_t notice_conn;	 /* it lasts as long as this incoming connection */
 	bool called, alive;   /* for a rescue: its answer is due; it has answered, and may vote */
 	uint64_t birth;	      /* of its data directory; 0: never heard of it */
-	uint64_t boot;	      /* the latest of which a HELLO has come */
+	uint64_t boot;	      /* the latest that has acknowledged something */
 	struct kv_acks *acks; /* by index in kv_node.list: what it acknowledged here */
 	uint64_t send_ns;     /* in its last Paxos message */
 	struct large_sent {
 		uint64_t key, end; /* it ends at this byte of the connection */
 	} large[KV_LARGE_SENT];
 	uint32_t large_count;
+	struct peer_clones clones;
 	struct peer_probe probe;
 	struct peer_clock clock;
 	struct space_credit credit; /* of this connection */
@@ -74,6 +76,7 @@ void kv__intro(struct kv_node *n, struct node_conn *c, struct slice body);
 /* ---- node_peers.c ---- */
 void kv__send_hello(struct node_peer *p, struct net_conn *c, bool with_mark);
 void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body);
+void kv__hello_returned(struct node_peer *p, struct slice body); /* @p refuses this node's link */
 void kv__hello_pending(struct kv_node *n); /* after init */
 /* Before init: what the nodes of @cluster that said HELLO think of this one. ERR_AMNESIA: they know it
  * by another data directory. *greeted: one of them did say HELLO. */

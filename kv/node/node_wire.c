@@ -121,14 +121,14 @@ uint64_t kv__boot_make(uint64_t log_run, uint64_t random)
 }
 
 /* A random boot may have the mark. Its huge run would make it later than all that follow. */
-static bool is_ordered(uint64_t boot)
+bool kv__boot_is_ordered(uint64_t boot)
 {
 	return (boot & 0xff) == BOOT_MARK && boot >> BOOT_RUN_BITS <= UINT32_MAX;
 }
 
 bool kv__boot_later(uint64_t a, uint64_t b)
 {
-	if (!is_ordered(a) || !is_ordered(b))
+	if (!kv__boot_is_ordered(a) || !kv__boot_is_ordered(b))
 		return true;
 	return a >> BOOT_RUN_BITS > b >> BOOT_RUN_BITS;
 }

@@ -12,6 +12,7 @@ static const struct {
 	[HEALTH_UNSEEN] = {"unseen", "docs/operations.md#1-check-the-store"},
 	[HEALTH_LOST_MAJORITY] = {"lost-majority", "docs/troubleshooting.md#lost-majority"},
 	[HEALTH_FULL] = {"full", "docs/troubleshooting.md#full"},
+	[HEALTH_CLONE] = {"clone", "docs/troubleshooting.md#clone"},
 	[HEALTH_BAD_DISK] = {"one-bad-disk", "docs/troubleshooting.md#one-bad-disk"},
 	[HEALTH_NODE_DOWN] = {"node-down", "docs/operations.md#5-replace-a-dead-machine-or-disk"},
 	[HEALTH_COPIES] = {"copies", "docs/operations.md#5-replace-a-dead-machine-or-disk"},

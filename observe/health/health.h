@@ -20,6 +20,7 @@ enum health_trouble { /* causes stand before their effects */
 	HEALTH_UNSEEN,
 	HEALTH_LOST_MAJORITY,
 	HEALTH_FULL,
+	HEALTH_CLONE,
 	HEALTH_BAD_DISK,
 	HEALTH_NODE_DOWN,
 	HEALTH_COPIES,

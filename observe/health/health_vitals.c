@@ -387,6 +387,17 @@ static void judge_volumes(const json_t *all, struct health *h)
 			json_integer_value(json_array_get(old, i)));
 }
 
+static void judge_clones(const json_t *all, struct health *h)
+{
+	const json_t *v = highest(all, "clone_of");
+
+	if (v)
+		health__find(h, HEALTH_WARNING, HEALTH_CLONE, (uint32_t)get(v, "clone_of"),
+			     "node %lld runs twice, and its peers refuse the process at %s: stop "
+			     "the clone",
+			     get(v, "clone_of"), get_text(v, "clone_at"));
+}
+
 /* A mount may tell anything, so its calls never make a store critical. */
 static void judge_calls(const json_t *all, struct health *h)
 {
@@ -412,6 +423,7 @@ void health__judge_vitals(const struct health_facts *f, struct health *h)
 		judge_files(v, node_of(v), h);
 		judge_scrubs(v, h);
 	}
+	judge_clones(f->vitals, h);
 	judge_clocks(f, h);
 	judge_store_clock(f->vitals, h);
 	judge_leaders(f->vitals, h);

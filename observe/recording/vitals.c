@@ -150,6 +150,14 @@ static void put_moves(struct vitals *v, json_t *o)
 	vitals_put(o, "move_target", m.target);
 }
 
+static void put_clone(struct vitals *v, json_t *o)
+{
+	const char *address;
+
+	vitals_put(o, "clone_of", kv_node_clone(v->node, &address));
+	json_object_set_new(o, "clone_at", json_string(address));
+}
+
 json_t *vitals_json(struct vitals *v, uint32_t window_s)
 {
 	const struct vitals_second *then = back(v, window_s);
@@ -184,5 +192,6 @@ json_t *vitals_json(struct vitals *v, uint32_t window_s)
 	put_files(v, o);
 	put_scrubs(v, o);
 	put_moves(v, o);
+	put_clone(v, o);
 	return o;
 }

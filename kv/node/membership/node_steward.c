@@ -236,6 +236,16 @@ int kv__steer_check_join(struct kv_node *n, struct slice body, struct msg *m)
 	return err;
 }
 
+/* The steward alone would believe a clone as soon as the original misses a few polls. */
+static bool may_be_clone(struct kv_node *n, const struct node_conn *c, const struct kv_steer *q)
+{
+	struct node_peer *p = kv__peer(n, q->node);
+
+	if (q->node == n->cfg.id)
+		return q->birth == n->dir.birth && q->boot != n->boot;
+	return p && q->birth == p->birth && !kv__clones_admit(p, c->net, q->address, q->boot);
+}
+
 void kv__steer(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct msg m = {""};
@@ -252,6 +262,8 @@ void kv__steer(struct kv_node *n, const struct kv_caller *c, struct slice body)
 		kv__steward_redirect(n, c);
 		return;
 	}
+	if (!err && q.op == KV_STEER_JOIN && may_be_clone(n, conn, &q))
+		err = msg_set(&m, ERR_BUSY, "node %u may still run at its recorded address", q.node);
 	if (!err) {
 		err = kv_steward_steer(n->membership.steward, &q, env_mono_ns(n->env), &m);
 		kv__tend_soon(n);

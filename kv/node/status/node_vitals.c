@@ -56,6 +56,14 @@ struct kv_snap_vitals kv_node_snap_vitals(struct kv_node *n)
 				       .age_ns = k->ready ? age_ns : 0};
 }
 
+uint32_t kv_node_clone(const struct kv_node *n, const char **address)
+{
+	const struct node_peer *p = kv__cloned_peer(n);
+
+	*address = p ? p->clones.seen_at : "";
+	return p ? p->id : 0;
+}
+
 struct kv_stalls kv_node_stalls(struct kv_node *n)
 {
 	uint64_t now = env_mono_ns(n->env);

@@ -64,6 +64,9 @@ struct kv_move_vitals { /* of the node's moves of shards, the one longest withou
 };
 struct kv_move_vitals kv_node_move_vitals(struct kv_node *n);
 
+/* The id of a node that runs twice, or 0. @address, of the refused process, is borrowed. */
+uint32_t kv_node_clone(const struct kv_node *n, const char **address);
+
 struct kv_stalls { /* how long each thread has been at its present job */
 	uint64_t log_ns, apply_ns, flush_ns;
 };

@@ -177,6 +177,14 @@ static int handle_open(struct dir_cells *d, struct handle *h, uint32_t file, boo
 	return errnum;
 }
 
+/* Such a file still takes writes and passes scrubs, but the next start would not find it. */
+static bool is_removed(int fd)
+{
+	struct stat st;
+
+	return fstat(fd, &st) == 0 && st.st_nlink == 0;
+}
+
 /* Under the lock. @thrifty: closes all that nobody uses. */
 static int handle_find(struct dir_cells *d, uint32_t file, bool direct, bool thrifty,
 		       struct handle **out)
@@ -185,6 +193,10 @@ static int handle_find(struct dir_cells *d, uint32_t file, bool direct, bool thr
 
 	for (struct handle *h = d->handles; h < d->handles + HANDLES; h++) {
 		*out = h;
+		if (h->fd >= 0 && h->file == file && direct && h->direct && is_removed(h->fd))
+			h->file = CELL_FILES_MAX;
+		if (h->file == CELL_FILES_MAX && h->users == 0)
+			handle_close(h);
 		if (h->fd >= 0 && h->file == file && h->direct == direct)
 			return 0;
 		if (h->users == 0 && thrifty)
@@ -331,8 +343,12 @@ static int dir_list(struct cell_device *device, cell_device_each *each, void *ct
 
 static int change_space(struct dir_cells *d, int mode, uint32_t cell, uint32_t count)
 {
-	int fd, errnum = open_file(d, cell / CELLS_PER_FILE, mode == PUNCH ? 0 : O_CREAT, &fd);
+	int fd, errnum = open_file(d, cell / CELLS_PER_FILE, 0, &fd);
 
+	if (errnum == ENOENT && mode != PUNCH) {
+		d->named = CELL_FILES_MAX;
+		errnum = open_file(d, cell / CELLS_PER_FILE, O_CREAT, &fd);
+	}
 	if (errnum != 0)
 		return errnum;
 	errnum = allocate(fd, mode, cell, count);
@@ -384,12 +400,30 @@ static int dir_remove(struct cell_device *device, uint32_t file, struct msg *m)
 
 /* ---- bytes ---- */
 
+/* A set has its cells by now, so a file that has vanished is created again. Its old cells then fail
+ * their checksums. */
+static int handle_to_write(struct dir_cells *d, uint32_t file, struct handle **out)
+{
+	int fd, errnum = handle_get(d, file, true, out);
+
+	if (errnum != ENOENT)
+		return errnum;
+	log_error("%s/%u has vanished: run `paxfs scrub` to repair its data now", d->path, file);
+	(void)mkdir(d->path, 0700); /* else the open says why */
+	errnum = open_file(d, file, O_CREAT, &fd);
+	if (errnum != 0)
+		return errnum;
+	close(fd);
+	errnum = sync_names(d);
+	return errnum != 0 ? errnum : handle_get(d, file, true, out);
+}
+
 static int dir_write(struct cell_device *device, uint32_t cell, const void *const *blocks,
 		     uint32_t count, struct msg *m)
 {
 	struct dir_cells *d = cells_of(device);
 	struct handle *h;
-	int errnum = handle_get(d, cell / CELLS_PER_FILE, true, &h);
+	int errnum = handle_to_write(d, cell / CELLS_PER_FILE, &h);
 
 	CHECK(count <= CELL_RUN_MAX);
 	if (d->staged == NULL)
@@ -407,7 +441,7 @@ static int dir_sync(struct cell_device *device, uint32_t file, struct msg *m)
 {
 	struct dir_cells *d = cells_of(device);
 	struct handle *h;
-	int errnum = handle_get(d, file, true, &h);
+	int errnum = handle_to_write(d, file, &h);
 
 	if (errnum == 0) {
 		errnum = fdatasync(h->fd) != 0 ? errno : 0;

@@ -1,5 +1,6 @@
 /* What pins a cell, which cells a set gets, and when their space returns; the real directory. */
 #include <linux/magic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <sys/vfs.h>
@@ -342,6 +343,27 @@ static void use_directory(struct cell_device *d)
 	reopen(&disk->device);
 }
 
+/* The second round removes the whole directory. */
+static void lose_open_file(struct cell_device *d, const char *parent)
+{
+	struct cell_ref old[BLOCKS], later[BLOCKS];
+	char path[64];
+
+	for (unsigned round = 0; round < 2; round++) {
+		reopen(d);
+		start();
+		put(old);
+		snprintf(path, sizeof(path), "%s/blocks%s", parent, round ? "" : "/0");
+		scratch_remove(path);
+		if (round)
+			CHECK_ERR(get(old[1], true), ERR_CORRUPT);
+		put(later);
+		reopen(d);
+		CHECK_OK(get(later[1], true));
+	}
+	reopen(&disk->device);
+}
+
 static void only_ext4_and_xfs_get_cells(void)
 {
 	char paths[][32] = {"/dev/shm/paxfs-cells-XXXXXX", "/tmp/paxfs-cells-XXXXXX"};
@@ -354,8 +376,10 @@ static void only_ext4_and_xfs_get_cells(void)
 		d = cell_device_dir(paths[i], "blocks");
 		CHECK_INT_EQ(d->writable,
 			     fs.f_type == EXT4_SUPER_MAGIC || fs.f_type == XFS_SUPER_MAGIC);
-		if (d->writable)
+		if (d->writable) {
 			use_directory(d);
+			lose_open_file(d, paths[i]);
+		}
 		cell_device_free(d);
 		scratch_remove(paths[i]);
 	}

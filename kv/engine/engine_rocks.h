@@ -18,6 +18,8 @@
  *   engine_rocks_room.c     room for what was deleted
  *   engine_rocks_install.c  second states, and what crashes leave of them
  *   engine_rocks_purge.c    range deletes of older programs
+ *   engine_rocks_probe.c    a test of RocksDB's scans
+ *   engine_rocks_manifest.c mends MANIFEST and CURRENT
  */
 #ifndef PAXFS_KV_ENGINE_ROCKS_H
 #define PAXFS_KV_ENGINE_ROCKS_H
@@ -27,6 +29,7 @@
 #include "kv/engine/engine_blobs.h"
 #include "kv/engine/engine_internal.h"
 #include "kv/engine/engine_rocks_calls.h"
+#include "kv/engine/engine_rocks_manifest.h"
 #include "kv/engine/engine_room.h"
 
 /* Column families: one per table, and two of the engine's own. The first is RocksDB's "default". */
@@ -79,6 +82,7 @@ struct rocks {
 	void *ctx;
 	bool no_compaction;
 	rocksdb_t *db;
+	struct rocks_manifest *manifest;
 	bool is_copy; /* of engine_rocks_disk.c: it has only dir, db, families and reads */
 	rocksdb_cache_t *cache;
 	rocksdb_column_family_handle_t *families[ROCKS_FAMILIES];
@@ -241,6 +245,11 @@ bool rocks__set_options(struct rocks *r, unsigned family, unsigned count, const 
 
 /* Opens the database with its families. */
 int rocks__open_db(struct rocks *r, const struct engine_config *cfg, struct msg *m);
+
+/* ---- engine_rocks_probe.c ---- */
+
+/* ERR_UNSUPPORTED: with r->read_all, this RocksDB still honours range deletes. Touches no file. */
+int rocks__probe_scans(const struct rocks *r, struct msg *m);
 
 /* ---- engine_rocks_flush.c ---- */
 

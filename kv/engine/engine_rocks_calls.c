@@ -44,6 +44,7 @@ static const char *const names[CALL_COUNT] = {"write",	"pwrite",    "open",
 					      "rename", "pread",     "unlink",
 					      "fsync",	"fdatasync", "sync_file_range"};
 static _Atomic(ssize_t (*)(const struct rocks_call *)) on_no_space;
+static const struct rocks_watcher *_Atomic watcher;
 static _Atomic uint64_t flush_written;
 static _Thread_local bool flushes, was_refused, keeps_files, probes, missed;
 static _Thread_local uint64_t waited_ns;
@@ -77,6 +78,16 @@ void rocks__calls_handle(ssize_t (*handler)(const struct rocks_call *c))
 	atomic_store(&on_no_space, handler);
 }
 
+void rocks__calls_watch(const struct rocks_watcher *w)
+{
+	atomic_store(&watcher, w);
+}
+
+int rocks__plain_fsync(int fd)
+{
+	return next(CALL_FSYNC).sync(fd);
+}
+
 bool rocks__lacks_space(ssize_t result)
 {
 	return result < 0 && (errno == ENOSPC || errno == EDQUOT);
@@ -101,6 +112,15 @@ static ssize_t make(const struct rocks_call *c)
 static int synced(int fd, int result)
 {
 	return (int)handle(&(struct rocks_call){.fd = fd, .syncs = true}, result);
+}
+
+static int synced_whole(int fd, int result)
+{
+	const struct rocks_watcher *w = atomic_load(&watcher);
+
+	if (w && result == 0)
+		w->synced(fd);
+	return synced(fd, result);
 }
 
 /* ---- threads ---- */
@@ -206,9 +226,16 @@ static ssize_t read_timed(int fd, void *p, size_t len, off_t at)
 	return n;
 }
 
-static ssize_t run_write(const struct rocks_call *c)
+static ssize_t plain_write(const struct rocks_call *c)
 {
 	return next(CALL_WRITE).write(c->fd, c->data, c->len);
+}
+
+static ssize_t run_write(const struct rocks_call *c)
+{
+	const struct rocks_watcher *w = atomic_load(&watcher);
+
+	return w ? w->write(c, plain_write) : plain_write(c);
 }
 
 static ssize_t run_pwrite(const struct rocks_call *c)
@@ -218,12 +245,22 @@ static ssize_t run_pwrite(const struct rocks_call *c)
 
 static ssize_t run_open(const struct rocks_call *c)
 {
-	return next(CALL_OPEN).open(c->path, c->flags, c->mode);
+	const struct rocks_watcher *w = atomic_load(&watcher);
+	int fd = next(CALL_OPEN).open(c->path, c->flags, c->mode);
+
+	if (w && fd >= 0 && (c->flags & O_CREAT))
+		w->created(c->path, fd);
+	return fd;
 }
 
 static ssize_t run_rename(const struct rocks_call *c)
 {
-	return next(CALL_RENAME).rename(c->data, c->path);
+	const struct rocks_watcher *w = atomic_load(&watcher);
+	int result = next(CALL_RENAME).rename(c->data, c->path);
+
+	if (w && result == 0)
+		w->renamed(c->path);
+	return result;
 }
 
 ssize_t rocks__libc_write(int fd, const void *p, size_t len) __asm__("write");
@@ -299,12 +336,12 @@ __attribute__((weak)) int rocks__libc_unlink(const char *path)
 
 __attribute__((weak)) int rocks__libc_fsync(int fd)
 {
-	return synced(fd, next(CALL_FSYNC).sync(fd));
+	return synced_whole(fd, next(CALL_FSYNC).sync(fd));
 }
 
 __attribute__((weak)) int rocks__libc_fdatasync(int fd)
 {
-	return synced(fd, next(CALL_FDATASYNC).sync(fd));
+	return synced_whole(fd, next(CALL_FDATASYNC).sync(fd));
 }
 
 __attribute__((weak)) int rocks__libc_sync_range(int fd, off_t at, off_t len, unsigned flags)

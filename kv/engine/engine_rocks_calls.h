@@ -25,6 +25,17 @@ struct rocks_call {
 /* The result of @handler, with its errno, becomes the result of a call that found no space. */
 void rocks__calls_handle(ssize_t (*handler)(const struct rocks_call *c));
 bool rocks__lacks_space(ssize_t result); /* of a call; reads errno */
+int rocks__plain_fsync(int fd);		 /* asks no handler */
+
+typedef ssize_t rocks_run(const struct rocks_call *c);
+
+struct rocks_watcher { /* hears of the calls of the whole process, also in signal handlers */
+	void (*created)(const char *path, int fd);
+	void (*renamed)(const char *to);
+	void (*synced)(int fd);
+	ssize_t (*write)(const struct rocks_call *c, rocks_run *run); /* @run makes the call */
+};
+void rocks__calls_watch(const struct rocks_watcher *w); /* borrows @w for good */
 
 /* Before and after this thread opens a database; @has_read: it has also read from a table. Returns
  * NULL, or a call that the open has made past its hook, or whose hook no library can find. */

@@ -172,6 +172,9 @@ static int scan_new_copy(struct disk_source *s)
 
 	shut(s);
 	s->reused = false;
+	err = rocks__manifest_mend(s->rocks->manifest);
+	if (err)
+		return err;
 	s->until_ns = rocks__now_ns() + COPY_NS;
 	rocksdb_disable_file_deletions(s->rocks->db, &text);
 	CHECK(text == NULL);

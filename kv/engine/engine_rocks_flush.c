@@ -17,6 +17,7 @@
 
 static _Noreturn void broken(struct rocks *r, const char *why)
 {
+	(void)rocks__manifest_mend(r->manifest);
 	if (r->broken)
 		r->broken(r->ctx, why);
 	logger_die("engine %s: " LOG_NAME, r->dir, why);

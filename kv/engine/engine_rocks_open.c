@@ -196,10 +196,12 @@ static void rocks_close(struct engine *e)
 	if (atomic_load(&r->spare))
 		rocksdb_writebatch_destroy(atomic_load(&r->spare));
 	if (r->db) {
+		(void)rocks__manifest_mend(r->manifest);
 		for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
 			rocksdb_column_family_handle_destroy(r->families[i]);
 		rocksdb_close(r->db);
 	}
+	rocks__manifest_free(r->manifest);
 	if (r->cache) {
 		rocksdb_compactoptions_destroy(r->compact_all);
 		rocksdb_compactoptions_destroy(r->compact);

@@ -15,6 +15,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/engine/engine_rocks.h"
+#include "kv/engine/engine_rocks_seal.h"
 
 #define KIB 1024u
 #define MIB (1024u * KIB)
@@ -210,6 +211,7 @@ static int prepare_files(const char *dir, struct msg *m)
 	bool current = false, tables = false;
 	struct dirent *e;
 	DIR *d = opendir(dir);
+	int err;
 
 	if (!d)
 		return msg_set(m, err_from_errno(errno), "engine %s: %s", dir, strerror(errno));
@@ -218,10 +220,11 @@ static int prepare_files(const char *dir, struct msg *m)
 		tables |= has_suffix(e->d_name, ".sst") || has_suffix(e->d_name, ".blob");
 		remove_if_empty_log(dirfd(d), e->d_name);
 	}
+	err = rocks__seal_check(dirfd(d), dir, m);
 	closedir(d);
 	if (tables && !current)
 		return msg_set(m, ERR_CORRUPT, "engine %s: the file CURRENT is missing", dir);
-	return 0;
+	return err;
 }
 
 static int open_error(struct rocks *r, char *text, struct msg *m)
@@ -342,6 +345,10 @@ int rocks__open_db(struct rocks *r, const struct engine_config *cfg, struct msg 
 	rocks__reserve_open(r, cfg->reserve_bytes);
 	r->cache = cache_new((size_t)(memory / 2));
 	make_call_options(r);
+	err = rocks__probe_scans(r, m);
+	if (err)
+		return err;
+	r->manifest = rocks__manifest_new(&r->base, r->dir);
 	base = options_new(write_buffer(memory), r->cache);
 	rocksdb_options_set_disable_auto_compactions(base, cfg->no_compaction);
 	rocks__hooks_await();

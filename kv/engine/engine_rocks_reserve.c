@@ -274,6 +274,7 @@ static void await_reopen(struct rocks *r, uint64_t bytes)
 			continue;
 		if (probe(r, u64_max(bytes, atomic_load(&r->memtable_bytes))) &&
 		    !atomic_load(&r->base.stops_waiting)) {
+			(void)rocks__manifest_mend(r->manifest);
 			r->reopen(r->ctx);
 			probe_ns = UINT64_MAX;
 		} else {

@@ -17,6 +17,7 @@
 
 #define LOOK_NS	     NS_PER_S
 #define LOOK_SOON_NS (40 * NS_PER_MS)
+#define MANIFEST_NS  (300 * NS_PER_S) /* between two checks of it */
 #define MERGING_MAX  (1024ull << 20) /* a compaction reads at most 25 tables */
 
 #define AMONG 128u /* successive records with ROCKS_TOMBSTONES_MIN: RocksDB merges the table */
@@ -150,11 +151,16 @@ static void *keeper(void *arg)
 {
 	struct rocks *r = arg;
 	struct keeper k = {0};
+	uint64_t checked_ns = rocks__now_ns();
 	bool soon;
 
 	do {
 		look(r, &k);
 		rocks__disk_tend(r, rocks__now_ns());
+		if (rocks__now_ns() - checked_ns >= MANIFEST_NS) {
+			(void)rocks__manifest_mend(r->manifest);
+			checked_ns = rocks__now_ns();
+		}
 		soon = k.room.is_short ||
 		       atomic_load(&r->room.settled) != atomic_load(&r->room.changes);
 	} while (rocks__worker_sleep(&r->room.keeper, soon ? LOOK_SOON_NS : LOOK_NS));

@@ -713,6 +713,8 @@ test_level_5_rolls_forth_and_back() {
 	roll "$PAXFS" 2 3
 	exits 0 'level 5 is in force' "$LEVEL5" upgrade --finish
 	holds status '.upgrade | test("level 5 of 6.*forked histories")'
+	exits 0 'Level +6 +enables' px upgrade
+	if grep Check "$T/said"; then die "only stores below level 5 need that check"; fi
 	px groups add
 	px scrub --wait
 	kill_node 1 # the release must also read what a crash has left

@@ -12,6 +12,7 @@ static const char help[] =
 	"Shows which version each node and mount runs, and what holds the next level\n"
 	"back. Restart the nodes with the new program one by one. Until --finish they may\n"
 	"go back. Only admins see the mounts.\n\n"
+	"If the store is below level 5:\n"
 	"Check your data BEFORE --finish. Up to 0.4.0, a damaged disk could leave copies\n"
 	"that lack records. --finish starts a scrub if copies differ, and in that scrub\n"
 	"two such copies can replace a whole one. So keep this order:\n"
@@ -149,8 +150,10 @@ static int run(struct steering *s)
 		if (census_is_cut_off(c, id))
 			msg_add(&m, "; node %u runs an older paxfs: restart it with this one", id);
 	if (level < KV_LEVEL)
-		msg_add(&m, ". Level %u enables %s. Check your data first: see `paxfs upgrade --help`",
-			KV_LEVEL, kv_features_above(level, &(struct msg){0}));
+		msg_add(&m, ". Level %u enables %s", KV_LEVEL,
+			kv_features_above(level, &(struct msg){0}));
+	if (!kv_has(level, KV_FEATURE_TALLY_VOTES))
+		msg_add(&m, ". Check your data first: see `paxfs upgrade --help`");
 	nodes = list_nodes(c, prints);
 	rc = steering_tell(s,
 			   json_pack("{s:i, s:i, s:b, s:o, s:o?}", "level", (int)level,

@@ -203,5 +203,55 @@ test_force_takes_the_majority() {
 	sed -i /^next-/d "$T/data/n$kept/key" # as a node that is left out, and has seen the switch
 	exits 1 'changed its key without this node' px node --data "$T/data/n$kept" --listen "$(at $kept)"
 }
+test_a_rescue_warns_of_a_missed_rotation() {
+	clear_away
+	found 3 1
+	px access grant mount thief --make-key "$T/thief.key"
+	PAXFS_KEY_FILE=$T/thief.key soon px put -e "$(at 3)" greeting hello
+	retired=$(cluster_key)
+	cp "$T/data/n3/key" "$T/retired.key"
+	soon grep -q thief "$T/data/n3/roster"
+	node_kill 3 TERM
+	rotate --without 3 --revoke thief
+	rotate --finish --without 3
+	end n1 n2
+	serve 3
+	exits 3 'missed a +change +of +keys' px rescue --dead 1,2 --dry-run
+	export PAXFS_KEY_FILE=$T/data/n3/key
+	exits 0 'WORK AGAIN.*"access_check_required":true' px rescue --dead 1,2 --dry-run -o json
+	grep -F -- "$retired" "$T/said"
+	exits 0 'WORK AGAIN.*Retired keys may work' px rescue --dead 1,2 --yes
+	read -ra step < <(grep 'paxfs access rotate' "$T/said")
+	px access grant admin anna >"$T/token.anna"
+	unset PAXFS_KEY_FILE
+	on anna px access use <"$T/token.anna"
+	PAXFS_KEY_FILE=$T/retired.key px access ls
+	on anna px "${step[@]:1}" --revoke thief --yes
+	is_refused "$T/retired.key" 3
+	is_refused "$T/thief.key" 3
+	px access forget --endpoints "$EP" # the first admin has pinned the key that is lost
+	px access ls
+}
+test_a_rescue_warns_of_a_missed_close() {
+	clear_away
+	export PAXFS_KEY_DIR=$T/keys.opener
+	for n in 1 2 3; do serve $n --id $n; done
+	px init -e "$EP" --groups 1
+	node_kill 3 TERM
+	cp -a --sparse=always "$T/data/n3" "$T/open"
+	serve 3
+	soon px status
+	px access close --yes
+	end n1 n2 n3
+	rm -r "$T/data/n3"
+	mv "$T/open" "$T/data/n3"
+	serve 3
+	px access forget --endpoints "$EP"
+	exits 0 'NO LONGER CLOSED' px rescue --dead 1,2 --yes
+	read -ra step < <(grep 'paxfs access close' "$T/said")
+	on stranger px ls
+	px "${step[@]:1}" --yes
+	never on stranger px ls
+}
 
 run_tests

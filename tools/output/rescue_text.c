@@ -17,7 +17,52 @@ static uint64_t slots_lost(const struct kv_rescue_group *g)
 	return g->chosen > g->kept ? g->chosen - g->kept : 0;
 }
 
+/* No survivor can know what it has missed. Even if group 0 is intact, the new membership overrides one
+ * that the survivors have accepted but not applied. */
+static bool may_revive_access(const struct kv_rescue *r)
+{
+	return !kv_id_set_is_empty(&r->cfg.dead);
+}
+
 /* ---- text ---- */
+
+static void print_access(FILE *to, const struct kv_access *a)
+{
+	char key[NET_KEY_TEXT_SIZE];
+
+	if (a->door != KV_DOOR_CLOSED) {
+		fprintf(to,
+			"The survivors know the access mode as %s. If they have missed an\n"
+			"`access close`, the store is NO LONGER CLOSED after the rescue.\n",
+			kv_door_name(a->door));
+		return;
+	}
+	net_public_format(&a->cluster, key);
+	fprintf(to,
+		"If the survivors have missed an `access rotate` or `revoke`, retired keys and\n"
+		"tokens WORK AGAIN after the rescue. The cluster's key will be\n  %s\n",
+		key);
+}
+
+static void print_access_step(const struct kv_rescue *r, const char *address)
+{
+	struct msg without = {""};
+
+	if (r->roster.access.door != KV_DOOR_CLOSED) {
+		printf("  4. If the store was closed, close it again:\n"
+		       "       paxfs access close --endpoints %s\n",
+		       address);
+		return;
+	}
+	for (uint32_t id = 1; id < NODES_MAX; id++)
+		if (r->cfg.dead.has[id])
+			msg_add(&without, "%s%u", without.text[0] ? "," : "", id);
+	printf("  4. Retired keys may work again. Revoke the credentials that should be gone,\n"
+	       "     and rotate the cluster's key, which also ends all unused tokens:\n"
+	       "       paxfs access ls --endpoints %s\n"
+	       "       paxfs access rotate --without %s --endpoints %s\n",
+	       address, without.text, address);
+}
 
 static void print_loss(FILE *to, const struct kv_rescue *r, const struct kv_rescue_group *g)
 {
@@ -100,6 +145,8 @@ void rescue_print_plan(FILE *to, const struct kv_rescue *r)
 		fputc('\n', to);
 	}
 	print_shards(to, r);
+	if (may_revive_access(r))
+		print_access(to, &r->roster.access);
 	if (r->needed)
 		fputs("A transaction of several groups may stay in only some, even in intact ones.\n",
 		      to);
@@ -143,6 +190,7 @@ void rescue_print_next_steps(const struct kv_rescue *r)
 	if (closed)
 		puts("     Or run the node as a service: `paxfs join --token-file NAME.token`.");
 	puts("  3. If the dead nodes still have their data, wipe them before they boot.");
+	print_access_step(r, address);
 }
 
 /* ---- JSON ---- */
@@ -202,10 +250,11 @@ int rescue_print_json(const struct kv_rescue *r, bool rescued)
 		json_array_append_new(groups, group_json(r, i));
 	for (uint32_t i = 0; i < r->survivor_count; i++)
 		json_array_append_new(survivors, json_integer(r->survivors[i].look.node));
-	return json_print(json_pack("{s:b, s:b, s:b, s:b, s:b, s:i, s:o, s:o, s:o, s:o}", "needed",
-				    r->needed, "resumed", r->resumed, "salvaged", r->salvaged,
+	return json_print(json_pack("{s:b, s:b, s:b, s:b, s:b, s:i, s:o, s:o, s:o, s:o, s:b}",
+				    "needed", r->needed, "resumed", r->resumed, "salvaged", r->salvaged,
 				    "rescued", rescued, "fsck_required", rescued, "cluster_number",
 				    (int)number, "survivors", survivors, "groups", groups,
-				    "in_doubt", doubts_json(r), "shards", shards_json(r)),
+				    "in_doubt", doubts_json(r), "shards", shards_json(r),
+				    "access_check_required", may_revive_access(r)),
 			  JSON_COMPACT);
 }

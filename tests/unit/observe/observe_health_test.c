@@ -367,6 +367,8 @@ static void vitals_at_their_limits(void)
 		{"{'apply_stall_s':9}", "{'apply_stall_s':10}", "applied nothing for 10 s"},
 		{"{'move_stall_s':59}", "{'move_stall_s':60,'move_shard':2048,'move_target':3}",
 		 "shard 0800 from group 0 to group 3 has made no progress for 60 s"},
+		{"{'clone_of':0,'clone_at':''}", "{},{'clone_of':3,'clone_at':'b:1'}",
+		 "node 3 runs twice, and its peers refuse the process at b:1"},
 		{"{'evictions':999}", "{'evictions':1000}", "--max-grants"},
 		{"{'files':89,'files_max':100}", "{'files':90,'files_max':100}", "90 files"},
 		{"{'conns':89,'conns_max':100}", "{'conns':90,'conns_max':100}", "90 connections"},

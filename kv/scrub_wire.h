@@ -105,6 +105,7 @@ int kv_scrub_vote_decode(struct slice in, struct kv_scrub_vote *out); /* ERR_PRO
  * byte. */
 #define KV_SCRUB_TALLIES "\301tallies"
 #define KV_SCRUB_RECOUNT "\301recount"
+#define KV_SCRUB_DISCARD "\301discard" /* | group | node; answered like an empty body */
 
 /* The last recount since the node's start. */
 enum kv_recount {

@@ -117,7 +117,7 @@ _paxfs() {
 		[ "$prev" = grant ] && _paxfs_words 'admin mount user node'
 		;;
 	nodes:*) [ "$prev" = nodes ] && _paxfs_words 'drain replace resume forget' ;;
-	groups:*) [ "$prev" = groups ] && _paxfs_words 'add drain resume lead members' ;;
+	groups:*) [ "$prev" = groups ] && _paxfs_words 'add drain resume lead members discard' ;;
 	shards:*) _paxfs_shards ;;
 	snapshot:*) _paxfs_snapshot ;;
 	volume:*) if [ "$prev" = volume ]; then _paxfs_words 'ls create set rm'; else _paxfs_files -d; fi ;;

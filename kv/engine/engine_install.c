@@ -326,7 +326,7 @@ int engine_patch_decide(struct engine_group *g, uint64_t slot)
 	if (slot != in->applied || slot <= in->patch.from)
 		return msg_set(&in->why, ERR_INVAL, "the patch leads to another slot");
 	if (!engine_tally_equal(&in->patch.tally, &in->tally))
-		return msg_set(&in->why, ERR_CORRUPT, "the patch does not lead to the source's tally");
+		return msg_set(&in->why, ERR_CONDITION, "the patch does not lead to the source's tally");
 	in->patch.tally.state = in->tally.state;
 	err = engine__patch_decide(g, &in->patch, slot);
 	if (err)

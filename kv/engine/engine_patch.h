@@ -58,8 +58,8 @@ uint64_t engine_patch_unmoved(struct engine_group *g);
 
 /* After the last chunk of a patch to @slot: checks it, and flushes the decision. These errors leave
  * the state as it was, and engine_install_why explains them: ERR_STALE and ERR_UNSUPPORTED as
- * above; ERR_CORRUPT, the patch is short or would not lead to the source's tally; ERR_NOSPACE,
- * ERR_INVAL, ERR_IO. */
+ * above; ERR_CORRUPT, the patch is short; ERR_CONDITION, it would not lead to the source's tally;
+ * ERR_NOSPACE, ERR_INVAL, ERR_IO. */
 int engine_patch_decide(struct engine_group *g, uint64_t slot);
 
 /* Moves about @budget bytes of the decided patch. ERR_BUSY: call again. ERR_NOSPACE: call again

@@ -171,6 +171,7 @@ int kv__groups_make(struct kv_node *n, struct msg *m)
 	n->list = mem_must_alloc(sizeof(struct node_group *) * GROUPS_MAX);
 	for (uint32_t i = 0; i < n->group_count; i++)
 		n->list[i] = group_new(n, i);
+	kv__copies_load(n);
 	for (uint32_t i = 0; !err && i < n->group_count; i++)
 		if ((err = open_state(n->list[i], &n->roster.groups[i], m)) == 0)
 			err = make_replica(n->list[i], m);

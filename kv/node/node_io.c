@@ -278,7 +278,7 @@ static void io_changed(void *ctx, struct kv_replica *r)
 		log_role(g, &s);
 	}
 	kv__touch(g);
-	if (kv_replica_damage(r, NULL) != g->repair.noted || g->repair.alone)
+	if (kv_replica_damage(r, NULL) != g->repair.noted || g->repair.copy.stage == COPY_ALONE)
 		kv__repair_soon(n);
 	if (kv__is_marked(n) && (g->id == 0 || n->roster.groups[g->id].move != KV_MOVE_STEADY ||
 				 kv_roster_move_of(&n->roster, g->id)))

@@ -26,6 +26,8 @@ static enum kv_mover_wish wish(struct kv_mover *m)
 
 	if (!move || move->id != m->id || g->mover.era != g->node->gate.era)
 		return KV_MOVER_STOP;
+	if (copy_may_give(kv__copy(g), COPY_FOR_SHARD, 0) != 0)
+		return KV_MOVER_UNDO;
 	return move->stage == KV_SHARD_UNDOING ? KV_MOVER_UNDO : KV_MOVER_GO_ON;
 }
 

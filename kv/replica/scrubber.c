@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "kv/engine/engine.h"
+#include "kv/repair/majority.h"
 #include "kv/roster/roster.h"
 
 #define NARROWER 8u /* so many times shorter is a range in which no majority agreed */
@@ -114,9 +115,9 @@ static void end(struct kv_scrub *r, uint64_t wall_ns)
 struct tally {
 	const struct kv_scrub_vote *best; /* the most frequent digest; NULL: there is none */
 	uint32_t agreed;		  /* with it */
-	uint32_t sound;			  /* of those, the ones without known damage elsewhere */
 	uint32_t digests, answers;
-	uint32_t majority; /* so many make one */
+	bool decides;	    /* a majority agrees, */
+	bool sound_decides; /* even without the members that have damage elsewhere */
 };
 
 static bool has_answered(const struct kv_scrubber_voter *v)
@@ -132,65 +133,31 @@ static bool agree(const struct kv_scrub_vote *a, const struct kv_scrub_vote *b)
 	       slice_eq(slice_of(a->end.key, a->end.len), slice_of(b->end.key, b->end.len));
 }
 
-/* A member that came after a dispute began may have copied one side of it, so it cannot settle it.
- */
-static bool witnesses_agree(const struct kv_scrubber *s, const struct kv_scrub_vote *best)
+static bool same_vote(const void *votes, uint32_t a, uint32_t b)
 {
-	const struct kv_scrub_witnesses *w = &s->record.witnesses;
-	uint32_t agreed = 0;
+	const struct kv_scrub_vote *const *v = votes;
 
-	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++)
-		for (uint32_t i = 0; i < w->count; i++)
-			agreed += w->nodes[i] == v->node && agree(&v->vote, best);
-	return w->count == 0 || 2 * agreed > w->count;
-}
-
-/* Copies from before the first count may lack the same records, and still match their tallies. */
-static bool may_be_only_whole_copy(const struct kv_scrubber *s, const struct kv_scrub_vote *v,
-				   const struct tally *t)
-{
-	if (!v->tally)
-		return true;
-	for (const struct kv_scrubber_voter *o = s->voters; o < s->voters + s->voter_count; o++)
-		if (o->vote.tally && agree(&o->vote, t->best) &&
-		    (o->vote.tally == v->tally || o->vote.records > v->records))
-			return false;
-	return !v->trusted;
-}
-
-/* Against copies that are kept anyway, a majority needs no witnesses. */
-static bool would_replace(const struct kv_scrubber *s, const struct tally *t)
-{
-	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++)
-		if (v->vote.kind == KV_VOTE_DIGEST && !agree(&v->vote, t->best) &&
-		    !may_be_only_whole_copy(s, &v->vote, t))
-			return true;
-	return false;
+	return v[a] && v[b] && agree(v[a], v[b]);
 }
 
 static struct tally count(struct kv_scrubber *s)
 {
-	const struct kv_scrubber_voter *end = s->voters + s->voter_count;
-	struct tally t = {.majority = s->voter_count / 2 + 1};
+	const struct kv_scrub_vote *all[GROUP_REPLICAS_MAX] = {0}, *sound[GROUP_REPLICAS_MAX] = {0};
+	uint32_t answers = 0;
+	struct majority m;
 
-	for (const struct kv_scrubber_voter *v = s->voters; v < end; v++) {
-		uint32_t agreed = 0, sound = 0;
-
-		for (const struct kv_scrubber_voter *o = s->voters; o < end; o++) {
-			agreed += agree(&v->vote, &o->vote);
-			sound += agree(&v->vote, &o->vote) && !is_left_damaged(&s->record, o->node);
-		}
-		t.digests += v->vote.kind == KV_VOTE_DIGEST;
-		t.answers += has_answered(v);
-		if (agreed > t.agreed) {
-			t.best = &v->vote;
-			t.agreed = agreed;
-			t.sound = sound;
-		}
+	for (uint32_t i = 0; i < s->voter_count; i++) {
+		all[i] = &s->voters[i].vote;
+		sound[i] = is_left_damaged(&s->record, s->voters[i].node) ? NULL : all[i];
+		answers += has_answered(&s->voters[i]);
 	}
-	if (t.best && would_replace(s, &t) && !witnesses_agree(s, t.best))
-		t.majority = s->voter_count + 1;
-	return t;
+	m = majority_count(all, s->voter_count, same_vote);
+	return (struct tally){.best = m.votes ? all[m.best] : NULL,
+			      .agreed = m.agreed,
+			      .digests = m.votes,
+			      .answers = answers,
+			      .decides = m.decides,
+			      .sound_decides = majority_count(sound, s->voter_count, same_vote).decides};
 }
 
 /* KV_SCRUB_ABSENT: this check has nothing against it. */
@@ -200,18 +167,17 @@ static enum kv_scrub_fault fault_of(const struct kv_scrubber_voter *v, const str
 		return KV_SCRUB_UNREADABLE;
 	if (!has_answered(v) || t->agreed == t->digests)
 		return KV_SCRUB_ABSENT;
-	if (t->agreed < t->majority)
+	if (!t->decides)
 		return KV_SCRUB_DISPUTED;
 	return agree(&v->vote, t->best) ? KV_SCRUB_ABSENT : KV_SCRUB_DIVERGED;
 }
 
+/* A majority proves nothing against a readable copy. */
 static bool may_stop(struct kv_scrubber *s, const struct kv_scrubber_voter *v, const struct tally *t)
 {
 	const struct kv_scrub_note *n = note_of(&s->record, v->node);
 
-	if ((n && n->stopped) || t->sound < t->majority)
-		return false;
-	return v->vote.kind == KV_VOTE_UNREADABLE || !may_be_only_whole_copy(s, &v->vote, t);
+	return v->vote.kind == KV_VOTE_UNREADABLE && t->sound_decides && !(n && n->stopped);
 }
 
 static bool is_connected(const struct paxos_status *p, uint32_t node)
@@ -249,7 +215,7 @@ static bool follow_repairs(struct kv_scrubber *s, const struct tally *t,
 
 		if (!n || n->outcome == KV_SCRUB_LEFT)
 			continue;
-		if (t->agreed >= t->majority && agree(&v->vote, t->best))
+		if (t->decides && agree(&v->vote, t->best))
 			n->outcome = KV_SCRUB_REPAIRED;
 		else if (n->outcome == KV_SCRUB_AWAITED && !has_answered(v) &&
 			 is_connected(f->status, v->node))
@@ -306,7 +272,7 @@ static bool narrow(struct kv_scrubber *s, const struct tally *t)
 
 	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++)
 		news |= fault_of(v, t) != KV_SCRUB_ABSENT && !is_left_damaged(&s->record, v->node);
-	if (!news || t->agreed >= t->majority || t->answers < t->majority || s->voter_count == 1 ||
+	if (!news || t->decides || 2 * t->answers <= s->voter_count || s->voter_count == 1 ||
 	    s->next.limit == 1)
 		return false;
 	s->narrowed = (s->next.limit + NARROWER - 1) / NARROWER;
@@ -322,7 +288,7 @@ static bool needs_count(struct kv_scrubber *s, const struct tally *t, uint32_t l
 		return false;
 	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++)
 		s->next.counts |= fault_of(v, t) >= KV_SCRUB_DIVERGED &&
-				  (!is_left_damaged(&s->record, v->node) || may_stop(s, v, t));
+				  !is_left_damaged(&s->record, v->node);
 	return s->next.counts;
 }
 
@@ -331,7 +297,7 @@ static bool stays_kept(struct kv_scrubber *s, const struct kv_scrubber_voter *v,
 {
 	const struct kv_scrub_note *n = note_of(&s->record, v->node);
 
-	return n && kv_scrub_note_is_kept(n) && n->fault == fault_of(v, t) && !may_stop(s, v, t);
+	return n && kv_scrub_note_is_kept(n) && n->fault == fault_of(v, t);
 }
 
 /* True: it has a finding that the check before did not have. */
@@ -363,6 +329,7 @@ static void convict(struct kv_scrubber *s, const struct tally *t, uint64_t now_n
 	}
 }
 
+/* For leaders of version 0.5, which replace a copy if most witnesses outvote it. */
 static void call_witnesses(struct kv_scrubber *s, const struct paxos_status *p)
 {
 	struct kv_scrub_witnesses *w = &s->next.record.witnesses;

@@ -15,6 +15,7 @@ static const struct {
 	[HEALTH_CLONE] = {"clone", "docs/troubleshooting.md#clone"},
 	[HEALTH_BAD_DISK] = {"one-bad-disk", "docs/troubleshooting.md#one-bad-disk"},
 	[HEALTH_NODE_DOWN] = {"node-down", "docs/operations.md#5-replace-a-dead-machine-or-disk"},
+	[HEALTH_KEPT_COPY] = {"kept-copy", "docs/scrubbing.md#copies-that-differ"},
 	[HEALTH_COPIES] = {"copies", "docs/operations.md#5-replace-a-dead-machine-or-disk"},
 	[HEALTH_LOST_CHANGES] = {"lost-changes", "docs/troubleshooting.md#lost-changes"},
 	[HEALTH_SHARED_MAPPING] = {"shared-mapping", "docs/troubleshooting.md#shared-mapping"},
@@ -126,6 +127,7 @@ void health_judge(const struct health_facts *facts, struct health *out)
 	health__judge_status(facts, out);
 	health__judge_vitals(facts, out);
 	if (facts->census) {
+		health__judge_kept(facts->census, out);
 		health__judge_placement(facts->census, out);
 		health__judge_tokens(facts, out);
 		out->backlog = census_backlog(facts->census, 0);

@@ -23,6 +23,7 @@ enum health_trouble { /* causes stand before their effects */
 	HEALTH_CLONE,
 	HEALTH_BAD_DISK,
 	HEALTH_NODE_DOWN,
+	HEALTH_KEPT_COPY,
 	HEALTH_COPIES,
 	HEALTH_LOST_CHANGES,
 	HEALTH_SHARED_MAPPING,

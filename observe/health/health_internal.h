@@ -10,6 +10,7 @@ void health__note(struct health *h, const char *fmt, ...) __attribute__((format(
 
 void health__judge_status(const struct health_facts *f, struct health *h);
 void health__judge_space(const struct health_facts *f, const struct kv_node_status *s, struct health *h);
+void health__judge_kept(const struct census *c, struct health *h);
 void health__judge_placement(const struct census *c, struct health *h);
 void health__judge_tokens(const struct health_facts *f, struct health *h); /* needs the census */
 void health__judge_vitals(const struct health_facts *f, struct health *h);

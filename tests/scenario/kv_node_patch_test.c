@@ -360,7 +360,7 @@ static void start_damaged(void (*damage)(struct kv_replica *, const char *, cons
 	fall_behind();
 	start_here();
 	t = kv__now(here);
-	group->repair.next_ns = group->repair.source_ns = UINT64_MAX / 2; /* no repair, no resumption */
+	group->repair.copy.next_ns = group->repair.copy.source_ns = UINT64_MAX / 2; /* no repair, no resumption */
 	damage(group->replica, "by the test", &t);
 	kvf_run(&f, patch_damaged);
 }
@@ -377,6 +377,53 @@ static void a_diverged_replica_takes_no_patch(void)
 {
 	start_damaged(kv_replica_diverged);
 	CHECK_U64_EQ(here->counts.snapshot_bytes_in, 0);
+}
+
+static void add_a_record(struct kv_work *w)
+{
+	struct engine_group *e = engine_of(group);
+
+	(void)w;
+	engine_begin(e);
+	engine_put(e, TABLE_STATE, slice_str("test/own"), slice_str("x"));
+	engine_commit(e, engine_applied(e));
+}
+
+static void record_added(struct kv_work *w)
+{
+	w->run = NULL;
+}
+
+static void add_and_flush(struct kvf *k)
+{
+	struct kv_work work = {.run = add_a_record, .done = record_added};
+
+	(void)k;
+	kv__apply_push(here, &work);
+	AWAIT(!work.run);
+	flush(3);
+}
+
+static void await_verdict(struct kvf *k)
+{
+	(void)k;
+	AWAIT(group->scrub.tally.verified || here->counts.snapshots > 0);
+	CHECK_U64_EQ(here->transfer.patches + here->counts.snapshots, 0);
+	CHECK_FALSE(copy_may_drop(kv__copy(group)));
+}
+
+static void a_patch_that_shows_a_difference_replaces_nothing(void)
+{
+	kvf_run(&f, add_and_flush);
+	fall_behind();
+	start_here();
+	kvf_run(&f, await_verdict);
+	stop_here();
+	start_here();
+	kv__fetch_start(here, group, 1);
+	CHECK_NULL(group->transfer.fetch);
+	CHECK_OK(kv__copy_discard(group));
+	check_catch_up(0, 1);
 }
 
 static void move_to(struct kv_members members)
@@ -401,7 +448,7 @@ static void learner_story(struct kvf *k)
 	lead(0, 1);
 	move_to((struct kv_members){1, {1}});
 	AWAIT(holding() == KV_HOLDS_NOTHING);
-	CHECK_TRUE(applied() > 0 && !kv__patch_trusts(group));
+	CHECK_TRUE(applied() > 0 && !copy_may_patch(kv__copy(group)));
 	engine.install_waits = engine.move_waits = true;
 	move_to((struct kv_members){3, {1, 2, 3}});
 	AWAIT(engine.installs > 0);
@@ -498,13 +545,13 @@ static void giving_story(struct kvf *k)
 	write_more(k);
 	CHECK_TRUE(gives(applied()));
 	CHECK_TRUE(!gives(applied() + 100));
-	group->scrub.disputed = true;
+	dispute_tally(&group->repair.copy.dispute, 9, false);
 	CHECK_TRUE(!gives(applied()));
-	group->scrub.disputed = false;
+	dispute_end(&group->repair.copy.dispute);
 	here->roster.rescue.epoch = 1000;
 	CHECK_TRUE(!kv__patch_takes(group) && !gives(applied()));
 	here->roster.rescue.epoch = 0;
-	group->repair.next_ns = group->repair.source_ns = UINT64_MAX / 2;
+	group->repair.copy.next_ns = group->repair.copy.source_ns = UINT64_MAX / 2;
 	t = kv__now(here);
 	kv_replica_damaged(group->replica, "by the test", &t);
 	CHECK_TRUE(gives(applied()));
@@ -745,6 +792,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_start_finishes_a_decided_patch),
 	CHECK_TEST_WITH(setup, teardown, a_patch_leaves_a_replica_damaged),
 	CHECK_TEST_WITH(setup, teardown, a_diverged_replica_takes_no_patch),
+	CHECK_TEST_WITH(setup, teardown, a_patch_that_shows_a_difference_replaces_nothing),
 	CHECK_TEST_WITH(setup, teardown, a_learner_takes_one_copy_and_then_patches),
 	CHECK_TEST_WITH(setup, teardown, a_member_that_is_added_again_takes_a_new_copy),
 	CHECK_TEST_WITH(setup, teardown, only_a_right_state_gives_patches),

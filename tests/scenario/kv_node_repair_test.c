@@ -194,17 +194,64 @@ static void a_disputed_state_is_not_copied(void)
 	run(3, 0, disputed_story);
 }
 
-static void replay_story(struct kvf *k)
+static bool keeps_its_copy(struct kvf *k, void *node)
+{
+	uint32_t id = *(uint32_t *)node;
+	struct buf reply = BUF_INIT;
+	struct kv_report r = {0};
+	bool kept;
+
+	CHECK_OK(kvf_call(k, id, KV_REPORT, slice_str(KV_REPORT_WHOLE), KVF_DEADLINE_NS, &reply, NULL));
+	CHECK_OK(kv_report_decode(buf_slice(&reply), &r));
+	kept = kv_report_group(&r, 1)->kept == id;
+	kv_report_release(&r);
+	buf_release(&reply);
+	return kept;
+}
+
+static int discard(uint32_t id, const char *group_and_node)
+{
+	char body[32];
+
+	snprintf(body, sizeof(body), KV_SCRUB_DISCARD "%s", group_and_node);
+	return kvf_call(&f, id, KV_SCRUB, slice_str(body), KVF_DEADLINE_NS, NULL, NULL);
+}
+
+static void outvote_node_2(struct kvf *k)
 {
 	begin();
 	diverge(2);
 	CHECK_TRUE(kvf_wait(k, is_scrubbed, NULL));
+	CHECK_TRUE(kvf_wait(k, keeps_its_copy, &(uint32_t){2}));
+}
+
+static void kept_story(struct kvf *k)
+{
+	outvote_node_2(k);
+	CHECK_OK(kvf_stop(k, 2));
+	start_damaged(2, KV_UNREADABLE);
+	CHECK_TRUE(kvf_wait_logged(k, 2, RESUMED));
+	CHECK_ERR(discard(2, "\1"), ERR_PROTO);
+	CHECK_ERR(discard(2, "\1\3"), ERR_IDENTITY);
+	CHECK_ERR(discard(2, "\77\2"), ERR_NO_GROUP);
+	CHECK_U64_EQ(kvf_logged(k, 2, "repairing this replica"), 0);
+	CHECK_OK(discard(2, "\1\2"));
+	CHECK_TRUE(kvf_wait_equal(k, 1));
+}
+
+static void a_bad_sector_does_not_give_up_a_kept_copy(void)
+{
+	run(3, 0, kept_story);
+}
+
+static void replay_story(struct kvf *k)
+{
+	outvote_node_2(k);
 	stop_all();
-	CHECK_U64_EQ(kvf_logged(k, 2, "this replica is damaged (scrub"), 1);
 	kvf_remove(path_of(2, "engine"));
 	kvf_start_all(k);
 	CHECK_TRUE(kvf_wait_equal(k, 1));
-	CHECK_U64_EQ(kvf_logged(k, 2, "this replica is damaged (scrub"), 1);
+	CHECK_FALSE(keeps_its_copy(k, &(uint32_t){2}));
 }
 
 static void a_new_engine_has_no_old_verdict(void)
@@ -756,6 +803,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_rejected_state_holds_nobody_up),
 	CHECK_TEST(a_stalled_source_holds_nobody_up),
 	CHECK_TEST(a_disputed_state_is_not_copied),
+	CHECK_TEST(a_bad_sector_does_not_give_up_a_kept_copy),
 	CHECK_TEST(a_new_engine_has_no_old_verdict),
 	CHECK_TEST(a_read_leads_to_a_durable_mend),
 	CHECK_TEST(two_stuck_replicas_mend_each_other),

@@ -1,6 +1,5 @@
 #include "tests/sim/sim_scrub.h"
 
-#include "kv/engine/engine_tally.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/scrubber.h"
 #include "tests/sim/faults/sim_attack.h"
@@ -9,14 +8,14 @@
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/sim_watch.h"
 #include "tests/sim/world/sim_disk.h"
+#include "tests/sim/world/sim_internal.h"
 
 #define PLANTED	    "sim/planted" /* a key that only scrubs and state transfers read */
 #define FIND_MAX_NS (120 * NS_PER_S)
 
 static struct {
 	uint32_t group, node; /* node 0: nothing is planted */
-	bool trusted;	      /* its tally, before; only then must the majority replace it */
-	bool noted, stopped;
+	bool noted;
 	uint64_t repairs; /* of that node, before */
 } plant;
 
@@ -60,13 +59,11 @@ SIM_WRAP(const struct kv_scrub_command *, kv_scrubber_tick,
 			sim_violation("a scrub says, without two checks for it, that node %u %s",
 				      n->node, kv_scrub_fault_text(n->fault));
 		plant.noted |= n->node == plant.node && n->fault == KV_SCRUB_DIVERGED;
-		if (n->fault == KV_SCRUB_DIVERGED && c->stop == n->node &&
-		    sim_level_in_force() < KV_LEVEL_TALLIES && !plant.trusted)
-			sim_violation("a scrub replaces node %u, which has the most records", n->node);
+		if (n->fault != KV_SCRUB_UNREADABLE && c->stop == n->node)
+			sim_violation("a scrub stops node %u, whose copy is readable", n->node);
 	}
 	sim_tally.feats[SIM_FEAT_SCRUBBED] += s->record.running && !c->record.running;
 	sim_tally.feats[SIM_FEAT_CONVICTED] += c->stop != 0;
-	plant.stopped |= c->stop && c->stop == plant.node;
 	return c;
 }
 
@@ -100,9 +97,14 @@ static bool is_converged(void)
 	return sim_cluster_converged() == 1;
 }
 
+static struct node_group *planted_copy(void)
+{
+	return sim_node_of(plant.node)->kv->list[plant.group];
+}
+
 static bool is_found(void)
 {
-	return plant.stopped || (plant.noted && !plant.trusted);
+	return plant.noted && !copy_may_drop(kv__copy(planted_copy()));
 }
 
 static bool is_repaired(void)
@@ -138,6 +140,25 @@ static bool is_ready_to_plant(void)
 	return true;
 }
 
+static void discard(struct sim_item *item)
+{
+	(void)item;
+	if (kv__copy_discard(planted_copy()) != 0)
+		sim_violation("node %u refuses to discard group %u", plant.node, plant.group);
+}
+
+static void keep_and_discard(void)
+{
+	struct sim_node *n = sim_node_of(plant.node);
+	static struct sim_item command = {.run = discard};
+
+	sim_run(sim_now() + 3 * NS_PER_S);
+	sim_scrub_stop();
+	if (!is_found() || !sim_disk_engine_has(n->machine.disk, plant.group, PLANTED))
+		sim_violation("node %u has not kept its copy of group %u", plant.node, plant.group);
+	sim__loop_post(n->loop, &command, sim_now());
+}
+
 void sim_scrub_plant(void)
 {
 	uint32_t group = (uint32_t)sim_below(sim_groups() + 1), leader;
@@ -156,7 +177,6 @@ void sim_scrub_plant(void)
 	sim_trace("node %u gets a record in group %u that no other has", plant.node, group);
 	g = kv_apply_engine(sim_node_of(plant.node)->kv->groups[group]->apply);
 	plant.repairs = sim_node_of(plant.node)->kv->repair.repairs;
-	plant.trusted = engine_tally_state(g) == TALLY_TRUSTED;
 	engine_begin(g);
 	engine_put(g, TABLE_STATE, slice_str(PLANTED), slice_str("x"));
 	engine_commit(g, engine_applied(g));
@@ -167,9 +187,7 @@ void sim_scrub_plant(void)
 		sim_attack_freeze(leader, NS_PER_S);
 	if (!sim_run_until(is_found, FIND_MAX_NS))
 		sim_violation("no scrub finds the divergence of node %u in group %u", plant.node, group);
-	sim_scrub_stop();
-	if (!plant.stopped)
-		return;
+	keep_and_discard();
 	if (!sim_run_until(is_repaired, FIND_MAX_NS) || !sim_run_until(is_converged, FIND_MAX_NS))
 		sim_violation("node %u still differs in group %u", plant.node, group);
 	sim_tally.feats[SIM_FEAT_PLANTED]++;

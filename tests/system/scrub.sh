@@ -98,7 +98,11 @@ test_a_copy_that_differs() {
 	serve 2
 	soon all_serving
 	calls_start
-	scrubbed 0 "$(found_on '[2, "diverged", "repaired"]')"
+	scrubbed 1 "$(found_on '[2, "diverged", "unrepaired"]')"
+	: >"$T/data/n2.log"
+	soon px groups discard 1 2 --yes
+	soon grep -q 'this replica is repaired' "$T/data/n2.log"
+	soon holds health 'all(.findings[]; .trouble != "kept-copy")'
 	calls_stop
 	all_clean
 	data_is_whole

@@ -39,7 +39,8 @@ test_a_new_store_counts_by_itself() {
 }
 test_the_first_count_of_a_short_copy_is_not_trusted() {
 	lose old 2
-	soon logs 2 'differs from the majority'
+	exits 1 'node 2 differs from the majority: NOT repaired' px scrub --wait -t 60
+	soon px groups discard 1 2 --yes
 	soon logs 2 'this replica is repaired'
 	nothing_is_lost
 }
@@ -141,11 +142,9 @@ test_a_kept_copy_moves_only_when_its_node_is_given_up() {
 	join 4
 	node_kill 3
 	exits 1 'node 3' px scrub --wait -t 60
-	px groups members 1 1,2,4 &
-	soon logs 1 'node 3 may be the only whole one, and does not move'
+	exits 1 'node 3 differs' px groups members 1 1,2,4
 	never_logs 4 installed
 	px nodes replace 3
-	wait $!
 	soon holds groups '.groups[1].members == [1, 2, 4]'
 }
 test_a_new_scrub_does_not_hide_the_damage() {
@@ -160,12 +159,15 @@ test_a_new_scrub_does_not_hide_the_damage() {
 	px scrub
 	exits 1 'left +damaged +by +the +last +scrub' px scrub --status
 }
-test_a_kept_short_copy_is_repaired_after_its_count() {
+test_a_kept_short_copy_stays_after_its_count() {
 	old_store_loses 2
 	for n in 1 2 3; do serve $n; done
 	soon all_serving
 	exits 1 'node 2 differs from the majority: NOT repaired' px scrub --wait -t 60
 	px upgrade --finish
+	soon exits 1 '6 of 6 copies are counted, 5 confirmed' px scrub --status
+	exits 1 'node 2 differs from the majority: NOT repaired' px scrub --wait -t 60
+	px groups discard 1 2 --yes
 	soon logs 2 'this replica is repaired'
 	nothing_is_lost
 }

@@ -125,6 +125,8 @@ static bool tend_group(struct node_group *g, const struct kv_time *t)
 	kv_replica_status(g->replica, t->mono_ns, &s);
 	g->membership.no_room &= placed && !s.member;
 	if (g->membership.retiring || ((held || g->membership.has_rubbish) && is_obsolete(g, &s))) {
+		if (!g->membership.retiring && !copy_may_drop(kv__copy(g)))
+			return false;
 		retire(g, t);
 		return true;
 	}

@@ -47,14 +47,6 @@ struct mend_request {
 	struct apply_mend mend;
 };
 
-static bool may_give(const struct node_group *g)
-{
-	enum kv_damage damage = kv_replica_damage(g->replica, NULL);
-
-	return damage != KV_DIVERGED && !g->scrub.disputed && !kv__is_halted(g->node) &&
-	       (damage || !kv_replica_refused(g->replica, NULL));
-}
-
 /* A lost replica may have diverged before, and a state from before a rescue may be salvaged. Only a
  * cell's checksum can then vouch for a value. */
 static bool vouches_for_slots(const struct node_group *g, uint64_t epoch)
@@ -82,7 +74,7 @@ static void value_read(struct kv_job *job)
 
 	if (err == ERR_CORRUPT && !damage && !g->node->closed && g->node->groups[g->id])
 		kv_replica_damaged(g->replica, "found by the repair of another copy", &t);
-	if (!may_give(g))
+	if (copy_may_give(kv__copy(g), COPY_FOR_MEND, 0) != 0)
 		err = ERR_AMNESIA;
 	if (!err) {
 		enc_u64(&b, vouches_for_slots(g, v->epoch) ? v->epoch : 0);

@@ -11,10 +11,6 @@
 
 #define ROUNDS_MAX   8u /* that run on a node */
 #define POLL_NS	     (5 * NS_PER_MS)
-#define PAUSE_NS_MIN (100 * NS_PER_MS)
-#define PAUSE_NS_MAX (8 * NS_PER_S)
-#define LOG_NS	     (3 * NS_PER_S) /* for the earlier replica to catch up by the log, */
-#define HOPE_NS	     (6 * NS_PER_S) /* and by a patch; or for a peer to answer */
 /* Damage that comes back so often in a row is not where the notes say. */
 #define EMPTY_ROUNDS_MAX 3u
 #define CHECKS_MAX	 16u
@@ -30,11 +26,12 @@ struct mend_round {
 
 static bool may_mend(const struct node_group *g)
 {
-	enum kv_damage damage = kv_replica_damage(g->replica, NULL);
+	return copy_may_mend(kv__copy(g));
+}
 
-	return !g->node->stopping && !g->node->closed && g->node->groups[g->id] &&
-	       !kv__is_halted(g->node) && !g->transfer.fetch &&
-	       (damage ? damage == KV_UNREADABLE : !kv_replica_refused(g->replica, NULL));
+static void tell(struct node_group *g, enum copy_event_kind kind)
+{
+	(void)kv__copy_step(g, (struct copy_event){.kind = kind});
 }
 
 /* ---- a round ---- */
@@ -59,14 +56,13 @@ static bool is_refusal(int err)
 
 static bool has_room(struct node_group *g, size_t bytes)
 {
-	bool fits = kv__space_fits(g, false, false, bytes);
-
-	if (!fits && !g->repair.no_room)
+	if (kv__space_fits(g, false, false, bytes))
+		return true;
+	if (!g->repair.copy.no_room)
 		log_error("group=%u: too little free space to replace a damaged value", g->id);
-	if (!fits)
-		kv_replica_copy_offered(g->replica, env_mono_ns(g->node->env));
-	g->repair.no_room |= !fits;
-	return fits;
+	kv_replica_copy_offered(g->replica, env_mono_ns(g->node->env));
+	tell(g, COPY_NO_ROOM);
+	return false;
 }
 
 /* False: no peer is left to ask for further keys. */
@@ -90,7 +86,7 @@ static bool mend_key(struct mend_round *r)
 			return false;
 		r->mend.step = APPLY_MEND_TAKE;
 		if (run_job(r, KV_JOB_MEND) == 0) {
-			g->repair.source_ns = env_mono_ns(g->node->env);
+			tell(g, COPY_KEY_MENDED);
 			kv__flush_note_entry(g->node);
 			return true;
 		}
@@ -101,14 +97,6 @@ static bool mend_key(struct mend_round *r)
 	return any;
 }
 
-/* Damage without a name needs a whole copy in any case, unless no peer can give one. */
-static bool is_worth_a_round(const struct node_group *g)
-{
-	struct engine_damage d = engine_damage(engine_of(g));
-
-	return d.notes > 0 && (!d.unnamed || g->repair.alone);
-}
-
 static void mend_keys(struct mend_round *r)
 {
 	int err;
@@ -116,7 +104,7 @@ static void mend_keys(struct mend_round *r)
 	do {
 		r->mend.step = APPLY_MEND_FIND;
 		err = run_job(r, KV_JOB_MEND);
-	} while (is_worth_a_round(r->group) && (err == ERR_BUSY || (!err && mend_key(r))));
+	} while (copy_wants_mends(kv__copy(r->group)) && (err == ERR_BUSY || (!err && mend_key(r))));
 }
 
 /* Also for a key that an entry has replaced: a crash would bring its bad value back. */
@@ -172,7 +160,8 @@ static void succeed(struct node_group *g, const struct kv_time *t)
 	struct group_mend *x = &g->repair.mend;
 	bool was_damaged = kv_replica_damage(g->replica, NULL);
 
-	if (was_damaged && !x->mended && !x->stalled_ns && ++x->empty_rounds > EMPTY_ROUNDS_MAX) {
+	if (was_damaged && !x->mended && !g->repair.copy.mends.stalled_ns &&
+	    ++x->empty_rounds > EMPTY_ROUNDS_MAX) {
 		engine_damage_unnamed(engine_of(g));
 		return;
 	}
@@ -187,43 +176,27 @@ static void succeed(struct node_group *g, const struct kv_time *t)
 	}
 	x->checks += x->vote != NULL;
 	send_vote(g, x->mended > 0);
+	tell(g, COPY_KEYS_SOUND);
 	*x = (struct group_mend){.checks = x->checks,
 				 .empty_rounds = x->mended ? 0 : x->empty_rounds};
-}
-
-/* The earlier of two replicas catches up: by the log if it can, else by a patch. */
-static void catch_up(struct node_group *g, uint32_t from, const struct kv_time *t)
-{
-	struct group_mend *x = &g->repair.mend;
-
-	g->repair.source_ns = t->mono_ns;
-	if (!kv_replica_is_stuck(g->replica) && t->mono_ns < x->stalled_ns + LOG_NS) {
-		(void)kv_replica_resume(g->replica, t);
-		return;
-	}
-	x->may_copy = x->patched_from == engine_applied(engine_of(g)) + 1; /* the last try failed */
-	x->patched_from = engine_applied(engine_of(g)) + 1;
-	if (!x->may_copy)
-		kv__fetch_patch(g, from);
-	if (!g->transfer.fetch) /* other fetches hold it up, or the whole copy has its turn */
-		x->patched_from = 0;
 }
 
 static void fail(const struct mend_round *r, const struct kv_time *t)
 {
 	struct node_group *g = r->group;
-	struct group_mend *x = &g->repair.mend;
-	bool hopes;
+	struct copy_event e = {COPY_ROUND_FAILED, .round = {.asked = r->peer_count > 0,
+							    .mended = r->mend.mended > 0,
+							    .hopes = r->has_hope,
+							    .behind = r->later != 0}};
+	enum copy_action action = kv__copy_step(g, e);
 
-	if (!x->stalled_ns || r->mend.mended)
-		x->stalled_ns = t->mono_ns;
-	hopes = (r->has_hope || r->mend.mended) && t->mono_ns < x->stalled_ns + HOPE_NS;
-	x->pause_ns = hopes ? PAUSE_NS_MIN : u64_min(2 * x->pause_ns + PAUSE_NS_MIN, PAUSE_NS_MAX);
-	x->next_ns = r->peer_count > 0 ? t->mono_ns + x->pause_ns : UINT64_MAX;
-	x->may_copy = !hopes;
-	if (r->later && kv_replica_damage(g->replica, NULL))
-		catch_up(g, r->later, t);
-	if (!hopes)
+	if (action == COPY_RESUME)
+		(void)kv_replica_resume(g->replica, t);
+	if (action == COPY_PATCH)
+		kv__fetch_patch(g, r->later);
+	if (action == COPY_PATCH && !g->transfer.fetch) /* other fetches hold it up */
+		tell(g, COPY_PATCH_PUT_OFF);
+	if (g->repair.copy.mends.may_copy)
 		send_vote(g, false);
 }
 
@@ -281,12 +254,12 @@ static uint64_t list_peers(const struct node_group *g, struct mend_round *r)
 	return sum;
 }
 
-static void begin_round(const struct mend_round *plan)
+static void begin_round(struct node_group *g)
 {
-	struct node_group *g = plan->group;
 	struct mend_round *r = mem_must_alloc(sizeof(*r));
 
-	*r = *plan;
+	r->group = g;
+	(void)list_peers(g, r);
 	if (fiber_start(loop_fibers(g->node->loop), round_main, r) != 0) {
 		mem_free(r);
 		return;
@@ -295,38 +268,17 @@ static void begin_round(const struct mend_round *plan)
 	g->node->repair.rounds++;
 }
 
-bool kv__mend_tend(struct node_group *g)
+uint64_t kv__mend_peers(const struct node_group *g)
 {
-	struct group_mend *x = &g->repair.mend;
-	struct mend_round plan = {.group = g};
-	uint64_t peers;
-
-	if (x->round)
-		return true;
-	if (!may_mend(g) || !is_worth_a_round(g)) {
-		send_vote(g, false);
-		return false;
-	}
-	peers = list_peers(g, &plan);
-	if (peers != x->peers) {
-		x->peers = peers;
-		x->next_ns = x->stalled_ns = 0;
-	} else if (x->may_copy && kv_replica_damage(g->replica, NULL)) {
-		x->may_copy = false;
-		return false;
-	}
-	x->may_copy = false;
-	if (env_mono_ns(g->node->env) >= x->next_ns && g->node->repair.rounds < ROUNDS_MAX)
-		begin_round(&plan);
-	return true;
+	return list_peers(g, &(struct mend_round){0});
 }
 
-void kv__mend_damaged(struct node_group *g)
+void kv__mend_tend(struct node_group *g, enum copy_action action)
 {
-	g->repair.mend.next_ns = g->repair.mend.stalled_ns = 0;
-	g->repair.mend.may_copy = false;
-	if (engine_damage(engine_of(g)).notes == 0)
-		engine_damage_unnamed(engine_of(g));
+	if (action == COPY_MEND && g->node->repair.rounds < ROUNDS_MAX)
+		begin_round(g);
+	else if (!g->repair.mend.round && !copy_wants_mends(kv__copy(g)))
+		send_vote(g, false);
 }
 
 void kv__mend_forget(struct node_group *g)
@@ -334,6 +286,7 @@ void kv__mend_forget(struct node_group *g)
 	engine_damage_clear(engine_of(g));
 	send_vote(g, false);
 	g->repair.mend = (struct group_mend){.round = g->repair.mend.round};
+	tell(g, COPY_KEYS_SOUND);
 }
 
 bool kv__mend_takes_vote(struct node_group *g, const struct kv_scrub_vote *v)
@@ -346,11 +299,11 @@ bool kv__mend_takes_vote(struct node_group *g, const struct kv_scrub_vote *v)
 		return false;
 	if (x->checks >= CHECKS_MAX)
 		engine_damage_unnamed(engine_of(g));
-	if (!may_mend(g) || !is_worth_a_round(g))
+	if (!copy_wants_mends(kv__copy(g)))
 		return false;
 	x->vote = mem_must_realloc(x->vote, sizeof(*v));
 	*x->vote = *v;
-	x->next_ns = 0;
+	tell(g, COPY_KEY_FOUND);
 	kv__repair_soon(g->node);
 	return true;
 }

@@ -406,14 +406,14 @@ void kv__rebuild_tend(struct kv_node *n)
 	struct removal *r;
 
 	for (uint32_t i = 0; i < n->group_count; i++) {
+		struct copy_event broken = {COPY_ENGINE_BROKEN, .was_copied = was_copied(n, i)};
 		bool due = kv__repair_stage(n->list[i]) != KV_REPAIR_NONE;
 
 		if (n->repair.unreadable[i] && !due && !n->groups[i]) /* there is nothing to lose */
 			n->repair.copied_ns[i] = 1;
 		damaged |= due || (kv_replica_refused(n->list[i]->replica, NULL) &&
 				   kv_members_have(&n->roster.groups[i].members, n->cfg.id));
-		needed |= due && (!was_copied(n, i) || kv__is_only_copy(n, i) ||
-				  n->list[i]->transfer.fetch);
+		needed |= due && kv__copy_step(n->list[i], broken) != COPY_REBUILD;
 	}
 	await_turn(n, n->repair.rebuild_due && !needed && !n->fenced && !kv__is_halted(n));
 	if (!n->repair.has_aside || (damaged && !is_aside_gone(n)))

@@ -4,15 +4,10 @@
 
 #include "base/err.h"
 #include "base/logger.h"
-#include "base/u64.h"
 #include "kv/engine/engine_mend.h"
 #include "kv/node/node_internal.h"
 
-#define DAMAGED	     "damaged" /* by group: enum kv_damage, and why */
-#define LOOK_NS	     (100 * NS_PER_MS)
-#define ALONE_NS     (2 * NS_PER_S) /* without a sound replica: then the damaged one serves again */
-#define PAUSE_NS_MAX (60 * NS_PER_S) /* between transfers that do not help */
-#define HELPED_NS    (10 * NS_PER_S) /* without another one: the last has helped */
+#define DAMAGED "damaged" /* by group: enum kv_damage, and why */
 
 static const struct kv_roster_group *listed(const struct node_group *g)
 {
@@ -43,13 +38,6 @@ bool kv__has_only_moved(const struct node_group *g)
 {
 	return kv_replica_damage(g->replica, NULL) == KV_LOST && !shows_damage(g) &&
 	       !g->membership.has_rubbish && !g->node->groups[g->id];
-}
-
-static bool is_alone(const struct node_group *g)
-{
-	return !g->repair.copying &&
-	       (kv__is_only_copy(g->node, g->id) ||
-		env_mono_ns(g->node->env) >= g->repair.source_ns + ALONE_NS);
 }
 
 /* ---- the note ---- */
@@ -88,16 +76,16 @@ static void note(struct node_group *g)
 	if (damage == g->repair.noted || (!damage && kv_replica_refused(g->replica, NULL)))
 		return;
 	if (shows_damage(g))
-		log_error("group=%u: this replica is damaged (%s): check this node's disk", g->id, why);
+		log_error("group=%u: this replica is damaged (%s)%s", g->id, why,
+			  damage == KV_DIVERGED ? "" : ": check this node's disk");
 	if (damage == KV_DIVERGED)
 		(void)kv__source_close(g);
-	if (damage == KV_UNREADABLE)
-		kv__mend_damaged(g);
+	if (damage == KV_UNREADABLE && engine_damage(engine_of(g)).notes == 0)
+		engine_damage_unnamed(engine_of(g));
 	if (!g->node->groups[g->id])
 		kv__mend_forget(g);
 	g->repair.noted = damage;
-	g->repair.source_ns = u64_max(g->repair.source_ns, env_mono_ns(g->node->env));
-	g->repair.alone = g->repair.no_room = false;
+	(void)kv__copy_step(g, (struct copy_event){.kind = COPY_CHANGED});
 	g->repair.check_ns = 0;
 	g->node->repair.dirty = true;
 }
@@ -196,41 +184,28 @@ int kv__repair_offered(struct node_group *g, uint64_t slot, uint64_t bytes)
 		return err;
 	if (!kv__space_fits(g, false, true, bytes))
 		return ERR_NOSPACE;
-	if (err && slot < g->repair.lag_slot)
-		return ERR_STALE; /* it does not catch up, and must not keep this replica stopped */
-	if (err)
-		g->repair.lag_slot = slot + 1;
+	if (kv__copy_step(g, (struct copy_event){COPY_OFFERED, .offer = {slot, err != 0}}) != COPY_WHOLE)
+		return ERR_STALE;
 	kv_replica_damaged(g->replica, "", &t); /* a resumed one would outrun every source */
 	kv__touch(g);
-	if (t.mono_ns > g->repair.next_ns + HELPED_NS)
-		g->repair.pause_ns = 0;
-	g->repair.copying = !err;
-	g->repair.alone = g->repair.no_room = false;
 	return err;
 }
 
 void kv__repair_fetched(struct node_group *g, uint64_t slot, int err)
 {
 	struct kv_node *n = g->node;
-	struct group_repair *x = &g->repair;
 	struct kv_time t = kv__now(n);
 
-	if (x->copying || err == ERR_BUSY)
-		x->source_ns = t.mono_ns;
-	if (x->copying && err != ERR_BUSY) /* also after a success: the new state may fail at once */
-		x->pause_ns = u64_min(2 * x->pause_ns + LOOK_NS, PAUSE_NS_MAX);
-	if (err == ERR_NOSPACE && !x->no_room)
+	if (err == ERR_NOSPACE && !g->repair.copy.no_room)
 		log_error("group=%u: too little free space to repair this replica", g->id);
 	if (err == ERR_NOSPACE)
 		kv_replica_copy_offered(g->replica, t.mono_ns);
-	x->no_room |= err == ERR_NOSPACE;
-	x->next_ns = t.mono_ns + (x->copying ? x->pause_ns : x->no_room ? NS_PER_S : LOOK_NS);
-	x->copying = false;
+	(void)kv__copy_step(g, (struct copy_event){COPY_FETCHED, .err = err});
 	if (err)
 		return;
 	kv__mend_forget(g);
 	kv_replica_repaired(g->replica, slot, &t);
-	x->turn = 0;
+	g->repair.turn = 0;
 	n->repair.repairs++;
 	log_info("group=%u: this replica is repaired", g->id);
 }
@@ -239,19 +214,20 @@ void kv__repair_fetched(struct node_group *g, uint64_t slot, int err)
 
 static void tend(struct node_group *g, const struct kv_time *t)
 {
-	struct group_repair *x = &g->repair;
+	struct copy_event tick = {COPY_TICK, .peers = kv__mend_peers(g)};
+	enum copy_stage before = g->repair.copy.stage;
+	enum copy_action action = kv__copy_step(g, tick);
 
-	if (shows_damage(g) && is_alone(g)) {
-		bool resumed = kv_replica_resume(g->replica, t) || !kv_replica_refused(g->replica, NULL);
-
-		if (!x->alone)
-			log_error("group=%u: no repair is possible now; this replica %s", g->id,
-				  resumed ? "serves what it can read" : "cannot serve");
-		x->alone = true;
+	if (action == COPY_RESUME) {
+		(void)kv_replica_resume(g->replica, t);
 		kv__touch(g);
+		action = kv__copy_step(g, tick);
 	}
-	if (!kv__mend_tend(g) && !g->transfer.fetch && t->mono_ns >= x->next_ns &&
-	    !g->membership.retiring && !kv__is_halted(g->node))
+	if (g->repair.copy.stage == COPY_ALONE && before != COPY_ALONE)
+		log_error("group=%u: no repair is possible now; this replica %s", g->id,
+			  g->repair.copy.is.stopped ? "cannot serve" : "serves what it can read");
+	kv__mend_tend(g, action);
+	if (action == COPY_WHOLE)
 		ask_next(g, t);
 }
 
@@ -266,12 +242,11 @@ static void on_timer(struct env_timer *timer)
 		bool due = needs_repair(g) && !n->stopping;
 
 		note(g);
-		kv__recheck_tend(g,
-				 due && g->repair.alone && !kv_replica_refused(g->replica, NULL));
+		kv__recheck_tend(g, due && g->repair.copy.stage == COPY_ALONE &&
+					    !kv_replica_refused(g->replica, NULL));
+		due |= g->repair.mend.vote != NULL;
 		if (due)
 			tend(g, &t);
-		else if (g->repair.mend.vote)
-			due = kv__mend_tend(g);
 		any |= due;
 	}
 	if (!n->repair.writing)
@@ -281,7 +256,7 @@ static void on_timer(struct env_timer *timer)
 	if (!n->repair.writing && !n->stopping)
 		kv__rebuild_tend(n);
 	if ((any || n->repair.writing) && !timer->armed)
-		env_timer_set(n->env, timer, t.mono_ns + LOOK_NS);
+		env_timer_set(n->env, timer, t.mono_ns + COPY_TICK_NS);
 }
 
 void kv__repair_soon(struct kv_node *n)
@@ -303,11 +278,11 @@ enum kv_repair kv__repair_stage(const struct node_group *g)
 {
 	if (!shows_damage(g))
 		return KV_REPAIR_NONE;
-	if (g->repair.no_room)
+	if (g->repair.copy.no_room)
 		return KV_REPAIR_NO_ROOM;
 	if (!kv_replica_refused(g->replica, NULL))
 		return KV_REPAIR_SERVES;
-	return g->repair.alone ? KV_REPAIR_WAITS : KV_REPAIR_RUNS;
+	return g->repair.copy.stage == COPY_ALONE ? KV_REPAIR_WAITS : KV_REPAIR_RUNS;
 }
 
 uint32_t kv__repair_count(const struct kv_node *n)
@@ -329,7 +304,7 @@ void kv__repair_note(const struct node_group *g, char *out, size_t size)
 	const char *why;
 
 	(void)kv_replica_damage(g->replica, &why);
-	if (g->repair.copying)
+	if (g->repair.copy.stage == COPY_COPYING)
 		snprintf(out, size, "damaged; repairing, %llu KiB so far (%s)",
 			 (unsigned long long)(kv__fetch_copied(g) / 1024), why);
 	else if (stage != KV_REPAIR_NONE)

@@ -3,6 +3,7 @@
 #define PAXFS_KV_NODE_REPAIR_H
 
 #include "base/env.h"
+#include "kv/node/repair/node_copy.h"
 #include "kv/replica/replica.h"
 #include "kv/roster/report.h"
 
@@ -18,6 +19,7 @@ struct node_repair {
 	struct env_timer timer;
 	bool dirty, writing; /* the file `damaged` */
 	uint64_t repairs;    /* that are complete, since the start */
+	struct node_copies copies;
 
 	uint32_t rounds;       /* of mends, that run */
 	bool has_keys;	       /* the file `bad-keys` may name some */
@@ -36,27 +38,16 @@ struct node_repair {
 struct group_mend {
 	struct mend_round *round;   /* NULL: none runs */
 	struct kv_scrub_vote *vote; /* of the check that found the damage, held back; or NULL */
-	uint64_t peers;		    /* stands for those that the last round could ask */
-	uint64_t next_ns, pause_ns; /* of the next round */
-	uint64_t stalled_ns;	    /* since when rounds mend nothing; or 0 */
-	uint64_t patched_from;	    /* the slot at the last try of a patch, plus 1; or 0 */
-	bool may_copy;		    /* the repair may ask for a whole copy, once */
 	uint32_t mended;	    /* values, in this repair */
 	uint32_t empty_rounds;	    /* repairs in a row that found no bad key */
 	uint32_t checks;	    /* of a scrub, in a row, that needed a mend */
 };
 
 struct group_repair {
+	struct copy copy; /* kv__copy() refreshes its facts */
 	struct group_mend mend;
 	enum kv_damage noted;
-	uint64_t source_ns; /* when a sound replica was last heard of, or the damage noted */
-	uint64_t next_ns;   /* when to ask again */
-	uint64_t pause_ns;  /* after the last transfer */
-	uint64_t lag_slot;  /* sources that lag have offered all slots below this one */
 	uint32_t turn;	    /* among the members */
-	bool copying;	    /* a source has been accepted, and the replica must stay stopped */
-	bool alone;	    /* it has logged that there is no source */
-	bool no_room;
 	struct repair_check *check; /* reads the whole state; NULL: nothing does */
 	uint64_t check_ns;	    /* the next one is due */
 };
@@ -76,8 +67,8 @@ int kv__repair_offered(struct node_group *g, uint64_t slot, uint64_t bytes);
 void kv__repair_fetched(struct node_group *g, uint64_t slot, int err);
 
 /* ---- node_mend.c ---- */
-void kv__mend_damaged(struct node_group *g); /* the replica has become unreadable */
-bool kv__mend_tend(struct node_group *g);    /* true: it needs no whole copy for now */
+uint64_t kv__mend_peers(const struct node_group *g); /* for COPY_TICK */
+void kv__mend_tend(struct node_group *g, enum copy_action action); /* after that tick */
 void kv__mend_forget(struct node_group *g);  /* the state is replaced, or all of it is readable */
 /* True: the check has met a bad key, and a copy of @v is sent after the mend. */
 bool kv__mend_takes_vote(struct node_group *g, const struct kv_scrub_vote *v);

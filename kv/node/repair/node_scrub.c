@@ -303,6 +303,7 @@ void kv__scrub_tend(struct kv_node *n)
 
 	if (n->stopping)
 		return;
+	kv__copies_tend(n);
 	kv__tally_tend(n);
 	tend_checks(n, t.mono_ns);
 	tend_scrubbers(n, &t);
@@ -310,75 +311,28 @@ void kv__scrub_tend(struct kv_node *n)
 
 /* ---- what the apply side has done ---- */
 
+/* Older leaders also stop a copy that only differs. It is kept instead. */
 static void stop_replica(struct node_group *g, const struct kv_scrub *r, const struct kv_time *t)
 {
-	enum kv_scrub_fault fault = KV_SCRUB_UNREADABLE;
-	struct msg why = {""};
+	struct msg why;
 
+	msg_set(&why, 0, "scrub: this copy %s", kv_scrub_fault_text(KV_SCRUB_UNREADABLE));
 	for (const struct kv_scrub_note *note = r->notes; note < r->notes + r->note_count; note++)
-		if (note->node == g->node->cfg.id)
-			fault = note->fault;
-	msg_set(&why, 0, "scrub: this copy %s", kv_scrub_fault_text(fault));
-	if (fault == KV_SCRUB_UNREADABLE)
-		kv_replica_damaged(g->replica, why.text, t);
-	else if (engine_has_tally(engine_of(g))) /* older leaders also stop a copy without one */
-		kv_replica_diverged(g->replica, why.text, t);
+		if (note->node == g->node->cfg.id && note->fault == KV_SCRUB_UNREADABLE)
+			kv_replica_damaged(g->replica, why.text, t);
 }
 
-/* A new scrub begins without notes, so only a complete one ends a dispute. */
-static bool is_complete(const struct kv_scrub *r)
+static void take_notes(struct node_group *g, const struct kv_scrub *r)
 {
-	return !r->running && r->complete_ns == r->ended_ns;
-}
-
-static void follow_kept_copies(struct node_group *g, const struct kv_scrub *r)
-{
-	uint32_t count = 0;
-
-	for (const struct kv_scrub_note *note = r->notes; note < r->notes + r->note_count; note++)
-		if (kv_scrub_note_is_kept(note))
-			g->scrub.kept[count++] = note->node;
-	if (count > 0 || is_complete(r))
-		g->scrub.kept_count = count;
+	dispute_scrub(&g->repair.copy.dispute, r, g->node->cfg.id, &g->node->roster.groups[g->id].members);
 }
 
 static void follow_dispute(struct node_group *g, const struct kv_scrub *r)
 {
-	follow_kept_copies(g, r);
-	for (const struct kv_scrub_note *note = r->notes; note < r->notes + r->note_count; note++) {
-		if (note->node != g->node->cfg.id)
-			continue;
-		g->scrub.noted = note->outcome == KV_SCRUB_LEFT &&
-				 (g->scrub.noted || note->fault >= KV_SCRUB_DIVERGED);
+	if (kv__copy_concedes(g))
 		return;
-	}
-	g->scrub.noted &= !is_complete(r);
-}
-
-void kv__scrub_dispute(struct node_group *g)
-{
-	g->scrub.disputed = g->scrub.noted || kv__tally_is_disputed(g);
-}
-
-bool kv__move_drops_kept_copy(struct node_group *g)
-{
-	static struct logger_limit limit;
-	const struct kv_roster_group *listed = &g->node->roster.groups[g->id];
-
-	for (uint32_t i = 0; listed->move == KV_MOVE_COPYING && i < g->scrub.kept_count; i++) {
-		uint32_t id = g->scrub.kept[i];
-		const struct kv_roster_node *n = kv_roster_node(&g->node->roster, id);
-
-		if (!n || n->state > KV_NODE_DRAINING || !kv_members_have(&listed->members, id) ||
-		    kv_members_have(&listed->target, id))
-			continue;
-		logger_write_limited(&limit, 1, LOG_WARN_,
-				     "group=%u: the copy on node %u may be the only whole one, and does "
-				     "not move: run `paxfs scrub --wait`",
-				     g->id, id);
-		return true;
-	}
-	return false;
+	take_notes(g, r);
+	kv__copy_disputed(g);
 }
 
 void kv__scrub_load(struct node_group *g)
@@ -388,8 +342,9 @@ void kv__scrub_load(struct node_group *g)
 
 	apply_scrub_load(kv_apply_engine(g->apply), &stored);
 	if (kv_scrub_command_decode(buf_slice(&stored), &c) == 0)
-		follow_dispute(g, &c.record);
-	kv__scrub_dispute(g);
+		take_notes(g, &c.record);
+	else if (engine_applied(engine_of(g)) == 0 && dispute_has_history(&g->repair.copy.dispute))
+		dispute_end(&g->repair.copy.dispute); /* that engine is gone */
 	buf_release(&stored);
 }
 
@@ -409,8 +364,9 @@ static void take_command(struct node_group *g, struct kv_job *job)
 	tally = kv__tally_checked(g, c.id, buf_slice(&job->out));
 	queue_check(g, &tally, job);
 	g->scrub.counts = c.counts;
+	if (job->applied <= g->scrub.replayed)
+		dispute_end(&g->repair.copy.dispute);
 	follow_dispute(g, &c.record);
-	kv__scrub_dispute(g);
 	if (c.stop == g->node->cfg.id && job->applied > g->scrub.replayed)
 		stop_replica(g, &c.record, &t);
 	tend_at(g->node, t.mono_ns);
@@ -426,7 +382,7 @@ void kv__scrub_job_done(struct node_group *g, struct kv_job *job)
 		return;
 	if (job->kind == KV_JOB_LEADING && job->leading) {
 		g->scrub.scrubber = kv_scrubber_new(buf_slice(&job->scrub), env_mono_ns(g->node->env));
-		follow_kept_copies(g, &g->scrub.scrubber->record); /* a transfer skips CHECKs */
+		follow_dispute(g, &g->scrub.scrubber->record); /* a transfer skips CHECKs */
 	} else if (job->scrub.len) {
 		take_command(g, job);
 	}
@@ -434,10 +390,28 @@ void kv__scrub_job_done(struct node_group *g, struct kv_job *job)
 
 /* ---- KV_SCRUB ---- */
 
-static int take_requests(struct kv_node *n, struct slice body)
+static int discard(struct kv_node *n, struct slice body)
 {
+	uint32_t group, node;
 	struct dec d;
 
+	dec_init(&d, body);
+	group = dec_u32(&d);
+	node = dec_u32(&d);
+	if (dec_end(&d) != 0)
+		return ERR_PROTO;
+	if (node != n->cfg.id)
+		return ERR_IDENTITY;
+	return group < n->group_count ? kv__copy_discard(n->list[group]) : ERR_NO_GROUP;
+}
+
+static int take_requests(struct kv_node *n, struct slice body)
+{
+	struct slice word = slice_str(KV_SCRUB_DISCARD);
+	struct dec d;
+
+	if (body.len >= word.len && slice_eq(slice_of(body.p, word.len), word))
+		return discard(n, slice_of(body.p + word.len, body.len - word.len));
 	for (dec_init(&d, body); !d.err && dec_rest(&d).len > 0;) {
 		const struct node_group *g = n->groups[dec_u64_max(&d, GROUPS_MAX - 1)];
 		uint64_t number = dec_u64(&d), now = env_mono_ns(n->env);

@@ -30,10 +30,7 @@ struct node_scrub {
 
 struct group_scrub {
 	struct kv_scrubber *scrubber; /* NULL unless the replica leads */
-	bool disputed; /* its state differs from another, and may be wrong: no member copies it */
 	uint64_t replayed; /* verdicts up to this slot are about an engine that is gone */
-	bool noted;	   /* the scrub's record says that it is disputed */
-	uint32_t kept[KV_SCRUB_NOTES_MAX], kept_count; /* nodes whose copies differ, and may be right */
 	struct group_tally tally;
 	bool counts; /* the last CHECK did */
 };
@@ -41,8 +38,6 @@ struct group_scrub {
 void kv__scrub_load(struct node_group *g); /* before its first job */
 void kv__scrub_tend(struct kv_node *n); /* every KV_POLL_NS */
 void kv__scrub_soon(struct kv_node *n);
-void kv__scrub_dispute(struct node_group *g); /* sets `disputed` anew */
-bool kv__move_drops_kept_copy(struct node_group *g); /* unless its node is given up; logs it */
 void kv__scrub_send_to(struct node_group *g, uint32_t to, const struct kv_scrub_vote *v);
 void kv__scrub_job_done(struct node_group *g, struct kv_job *job); /* may take its check */
 void kv__scrub_send(struct node_group *g, const struct kv_scrub_vote *v); /* to its leader */

@@ -5,6 +5,7 @@
 #include "kv/engine/engine_mend.h"
 #include "kv/engine/engine_tally.h"
 #include "kv/node/node_internal.h"
+#include "kv/repair/majority.h"
 #include "kv/replica/scrubber.h"
 
 #define STEP_BYTES   (256u << 10)
@@ -105,6 +106,7 @@ static void counted(struct node_group *g)
 		log_warn("group=%u: the recount has changed this copy's tally", g->id);
 	if (x->recount == KV_RECOUNT_RUNS)
 		x->recount = changed ? KV_RECOUNT_CHANGED : same;
+	x->verified = true;
 	x->counts = x->requests = (struct tally_backoff){0};
 	g->repair.check_ns = 0; /* the old tally may have been all of its damage */
 	g->node->scrub.tally.unflushed = true;
@@ -144,9 +146,11 @@ static void work_done(struct kv_work *w)
 }
 
 /* A scrub stops nobody without a sound majority. A replica that fails its own tally needs none: it
- * counts again after the verdict. */
+ * counts again after the verdict. A kept copy counts once, because it may lag, and miss all scrubs. */
 static bool is_suspect(const struct node_group *g)
 {
+	if (dispute_keeps(&g->repair.copy.dispute) && !g->scrub.tally.verified)
+		return true;
 	return engine_tally_refuted(engine_of(g)) && !g->scrub.counts &&
 	       !kv_replica_damage(g->replica, NULL);
 }
@@ -159,6 +163,7 @@ static void tend_count(struct node_group *g, uint64_t now_ns)
 	bool has_state = n->groups[g->id] && kv_replica_damage(g->replica, NULL) <= KV_UNREADABLE;
 	struct tally_count *c;
 
+	x->verified &= dispute_keeps(&g->repair.copy.dispute);
 	if (x->recount == KV_RECOUNT_RUNS && !has_state)
 		x->recount = KV_RECOUNT_FAILED;
 	if (n->scrub.tally.count || !has_state || now_ns < x->counts.next_ns ||
@@ -200,15 +205,10 @@ static void trust(struct node_group *g)
 	kv__apply_push(g->node, &note->work);
 }
 
-bool kv__tally_is_disputed(const struct node_group *g)
+static bool is_confirmed(const struct node_group *g)
 {
-	const struct group_tally *x = &g->scrub.tally;
-	struct engine_group *e = engine_of(g);
-
-	for (uint32_t i = 0; i < GROUP_REPLICAS_MAX; i++)
-		if (x->opponents[i] && x->era == engine_tally_era(e))
-			return true;
-	return engine_tally_state(e) == TALLY_CHANGED || engine_tally_refuted(e);
+	return engine_tally_state(engine_of(g)) == TALLY_TRUSTED && !engine_tally_refuted(engine_of(g)) &&
+	       !(g->repair.copy.dispute.minority & DISPUTE_TALLY);
 }
 
 static bool has_voted(const struct group_tally *x, const struct paxos_status *s, uint32_t member)
@@ -218,15 +218,11 @@ static bool has_voted(const struct group_tally *x, const struct paxos_status *s,
 	return v->node == s->members[member].node && memcmp(&v->id, &x->own.id, sizeof(v->id)) == 0;
 }
 
-/* The members that had @digest at this replica's last CHECK. Digest 0 matches all. */
-static uint32_t count_votes(const struct group_tally *x, const struct paxos_status *s,
-			    uint64_t digest)
+static bool same_digest(const void *votes, uint32_t a, uint32_t b)
 {
-	uint32_t count = 0;
+	const uint64_t *digests = votes;
 
-	for (uint32_t i = 0; i < s->member_count; i++)
-		count += has_voted(x, s, i) && (!digest || x->votes[i].digest == digest);
-	return count;
+	return digests[a] && digests[a] == digests[b];
 }
 
 static bool absent_member_has_voted(const struct group_tally *x, const struct paxos_status *s,
@@ -239,24 +235,20 @@ static bool absent_member_has_voted(const struct group_tally *x, const struct pa
 	return false;
 }
 
-/* Only a scrub stops a replica. A second one helps if a majority agrees, and a member has returned
- * or counted since the first. */
-static void scrub_for_verdict(struct node_group *g, const struct paxos_status *s)
+/* A scrub may prove one side damaged. A second one helps if a majority agrees, and a member has
+ * returned or counted since the first. */
+static void scrub_for_verdict(struct node_group *g, const struct paxos_status *s, struct majority m)
 {
 	struct kv_scrubber *scrubber = g->scrub.scrubber;
 	struct group_tally *x = &g->scrub.tally;
-	uint32_t tallies = count_votes(x, s, 0);
-	bool decides = false, has_news;
+	bool has_news;
 
 	if (!scrubber || !x->requested || scrubber->record.running)
 		return;
-	for (uint32_t i = 0; i < s->member_count; i++)
-		decides |= x->votes[i].digest &&
-			   2 * count_votes(x, s, x->votes[i].digest) > s->member_count;
-	has_news = tallies > x->scrubbed_tallies || absent_member_has_voted(x, s, &scrubber->record);
-	if (kv_scrub_damaged(&scrubber->record) && !(decides && has_news))
+	has_news = m.votes > x->scrubbed_tallies || absent_member_has_voted(x, s, &scrubber->record);
+	if (kv_scrub_damaged(&scrubber->record) && !(m.decides && has_news))
 		return;
-	x->scrubbed_tallies = tallies;
+	x->scrubbed_tallies = m.votes;
 	log_warn("group=%u: the tallies of its copies differ; a scrub begins", g->id);
 	x->requested = false;
 	kv_scrubber_request(scrubber, scrubber->record.number + 1);
@@ -266,36 +258,38 @@ static void scrub_for_verdict(struct node_group *g, const struct paxos_status *s
 static void judge(struct node_group *g, const struct paxos_status *s)
 {
 	struct group_tally *x = &g->scrub.tally;
-	uint32_t agreed = count_votes(x, s, x->own.digest);
+	uint64_t digests[GROUP_REPLICAS_MAX] = {0};
+	struct majority m;
 
-	for (uint32_t i = 0; i < s->member_count; i++)
-		if (has_voted(x, s, i) && x->votes[i].digest != x->own.digest)
-			x->opponents[i] = x->votes[i].node;
-	if (count_votes(x, s, 0) > agreed)
-		scrub_for_verdict(g, s);
-	if (2 * agreed > s->member_count) {
-		memset(x->opponents, 0, sizeof(x->opponents));
+	for (uint32_t i = 0; i < s->member_count; i++) {
+		digests[i] = has_voted(x, s, i) ? x->votes[i].digest : 0;
+		if (digests[i])
+			dispute_tally(&g->repair.copy.dispute, x->votes[i].node, digests[i] == x->own.digest);
+	}
+	m = majority_count(digests, s->member_count, same_digest);
+	if (m.votes > m.agreed)
+		scrub_for_verdict(g, s, m);
+	if (m.decides && digests[m.best] == x->own.digest) {
+		dispute_tally_confirmed(&g->repair.copy.dispute);
 		x->requests = (struct tally_backoff){env_mono_ns(g->node->env) + NS_PER_S, 0};
 		trust(g);
 	}
-	kv__scrub_dispute(g);
+	kv__copy_disputed(g);
 }
 
 static void forget_votes(struct node_group *g, uint32_t node)
 {
 	struct group_tally *x = &g->scrub.tally;
 
-	for (uint32_t i = 0; i < GROUP_REPLICAS_MAX; i++) {
+	for (uint32_t i = 0; i < GROUP_REPLICAS_MAX; i++)
 		if (x->votes[i].node == node)
 			x->votes[i] = (struct tally_vote){0};
-		if (x->opponents[i] == node)
-			x->opponents[i] = 0;
-	}
-	kv__scrub_dispute(g);
+	dispute_withdrawn(&g->repair.copy.dispute, node);
+	kv__copy_disputed(g);
 }
 
 /* Its votes would keep a sound replica in dispute, and so prevent its own repair. */
-static void withdraw_votes(struct node_group *g)
+void kv__tally_withdraw(struct node_group *g)
 {
 	const struct kv_members *m = &g->node->roster.groups[g->id].members;
 	struct kv_scrub_vote v = {.group = g->id, .kind = KV_VOTE_TALLY};
@@ -323,7 +317,7 @@ void kv__tally_vote(struct node_group *g, uint32_t from, const struct kv_scrub_v
 	for (uint32_t i = 0; i < s.member_count; i++)
 		if (s.members[i].node == from)
 			x->votes[i] = (struct tally_vote){from, v->id, v->tally};
-	if (x->own.digest)
+	if (x->own.digest && x->era == engine_tally_era(engine_of(g)) && !kv__copy_concedes(g))
 		judge(g, &s);
 }
 
@@ -332,7 +326,6 @@ struct kv_scrub_vote kv__tally_checked(struct node_group *g, struct kv_scrub_id 
 {
 	struct kv_scrub_vote v = {.group = g->id, .id = id, .kind = KV_VOTE_TALLY};
 	struct group_tally *x = &g->scrub.tally;
-	uint64_t before = x->era;
 	struct paxos_status s;
 	struct dec d;
 
@@ -343,8 +336,6 @@ struct kv_scrub_vote kv__tally_checked(struct node_group *g, struct kv_scrub_id 
 	v.trusted = dec_bool(&d);
 	if (x->recount == KV_RECOUNT_RUNS || engine_tally_refuted(engine_of(g)))
 		v.tally = 0;
-	if (x->era != before)
-		memset(x->opponents, 0, sizeof(x->opponents));
 	x->own = (struct tally_vote){.id = id, .digest = v.tally};
 	kv_replica_status(g->replica, env_mono_ns(g->node->env), &s);
 	for (uint32_t i = 0; v.tally && s.member && i < s.member_count; i++)
@@ -358,7 +349,7 @@ static void ask_for_comparison(struct node_group *g, uint64_t now_ns)
 
 	if (!g->node->groups[g->id] || !engine_has_tally(engine_of(g)) ||
 	    now_ns < g->scrub.tally.requests.next_ns || kv_replica_refused(g->replica, NULL) ||
-	    (engine_tally_state(engine_of(g)) == TALLY_TRUSTED && !kv__tally_is_disputed(g)))
+	    is_confirmed(g))
 		return;
 	kv_replica_status(g->replica, now_ns, &s);
 	if (!s.member || !s.leader)
@@ -381,11 +372,8 @@ void kv__tally_tend(struct kv_node *n)
 	uint64_t now = env_mono_ns(n->env);
 
 	for (uint32_t i = 0; may_count(n) && i < n->group_count; i++) {
-		if (engine_tally_refuted(engine_of(n->list[i])))
-			withdraw_votes(n->list[i]);
 		tend_count(n->list[i], now);
 		ask_for_comparison(n->list[i], now);
-		kv__scrub_dispute(n->list[i]);
 	}
 	if (n->scrub.tally.unflushed && !n->scrub.tally.count) {
 		n->scrub.tally.unflushed = false;
@@ -411,9 +399,7 @@ int kv__tally_request(struct kv_node *n, bool recount, struct buf *answer)
 						     .group = i,
 						     .node = n->cfg.id,
 						     .counted = engine_has_tally(engine_of(g)),
-						     .trusted = engine_tally_state(engine_of(g)) ==
-									TALLY_TRUSTED &&
-								!kv__tally_is_disputed(g),
+						     .trusted = is_confirmed(g),
 						     .recount = g->scrub.tally.recount});
 	}
 	kv__scrub_soon(n);

@@ -30,8 +30,7 @@ struct group_tally {
 	struct tally_backoff counts, requests;
 	struct tally_vote own, votes[GROUP_REPLICAS_MAX]; /* the last ones, by a member's index */
 	uint64_t era;					  /* of `own` */
-	/* The nodes that had another tally in that era, while no majority had this one; or 0. */
-	uint32_t opponents[GROUP_REPLICAS_MAX];
+	bool verified; /* a count has checked this kept copy against its own tally */
 	bool requested; /* a member has asked this leader for a comparison */
 	uint32_t scrubbed_tallies; /* the votes that this node had when they last began a scrub */
 };
@@ -41,7 +40,7 @@ void kv__tally_tend(struct kv_node *n); /* every KV_POLL_NS at least */
 struct kv_scrub_vote kv__tally_checked(struct node_group *g, struct kv_scrub_id id,
 				       struct slice tally);
 void kv__tally_vote(struct node_group *g, uint32_t from, const struct kv_scrub_vote *v);
-bool kv__tally_is_disputed(const struct node_group *g);
+void kv__tally_withdraw(struct node_group *g); /* its votes, and so the disputes about it */
 int kv__tally_request(struct kv_node *n, bool recount, struct buf *answer); /* ERR_LEVEL */
 void kv__tally_free(struct kv_node *n); /* after the threads have ended */
 

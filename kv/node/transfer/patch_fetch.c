@@ -9,23 +9,9 @@
 #define WHOLE_NS (5 * NS_PER_S)	   /* without patches, after a try that was of no use */
 #define SPACE_NS (100 * NS_PER_MS) /* between tries to move a patch on a full disk */
 
-/* A tombstone keeps its slot. A state from before a rescue may have another history. */
-bool kv__patch_trusts(const struct node_group *g)
-{
-	const struct kv_node *n = g->node;
-	enum kv_damage damage = kv_replica_damage(g->replica, NULL);
-	struct paxos_status s;
-
-	kv_replica_status(g->replica, env_mono_ns(n->env), &s);
-	if (!n->groups[g->id] || kv__is_halted(n) || g->founding ||
-	    s.epoch < n->roster.rescue.epoch)
-		return false;
-	return damage == KV_UNREADABLE || (!damage && !kv_replica_refused(g->replica, NULL));
-}
-
 bool kv__patch_takes(const struct node_group *g)
 {
-	return kv__has(g->node, KV_FEATURE_PATCHES) && kv__patch_trusts(g) &&
+	return kv__has(g->node, KV_FEATURE_PATCHES) && copy_may_patch(kv__copy(g)) &&
 	       engine_has_tally(kv_apply_engine(g->apply));
 }
 
@@ -84,8 +70,15 @@ static int patch_finish(struct snapshot_fetch *f)
 	kv__transfer_enter(f, TRANSFER_DECIDING);
 	(void)kv__space_look(g->node, 0); /* the account now has the second write */
 	err = kv__transfer_job(f, KV_JOB_PATCH_DECIDE);
-	if (!err)
+	if (!err) {
 		err = move(f);
+	} else if (err == ERR_CONDITION && !is_learner(g) && !kv__copy_concedes(g)) {
+		log_error("group=%u: this copy differs from that on node %u, and is kept: see "
+			  "`paxfs health`",
+			  g->id, f->from);
+		dispute_tally(&g->repair.copy.dispute, f->from, false);
+		kv__copy_disputed(g);
+	}
 	g->transfer.held = NULL;
 	while ((w = STAILQ_FIRST(&held)) != NULL) {
 		STAILQ_REMOVE_HEAD(&held, link);

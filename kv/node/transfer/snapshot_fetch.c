@@ -217,6 +217,8 @@ static void start(struct node_group *g, uint32_t from, enum fetch_goal goal)
 	if (g->transfer.fetch || n->stopping || env_mono_ns(n->env) < g->transfer.fetch_after_ns ||
 	    !kv__peer(n, from) || !kv_roster_places(&n->roster.groups[g->id], n->cfg.id))
 		return; /* the core asks again */
+	if (!copy_may_drop(kv__copy(g)))
+		return;
 	if (must_wait(n, g)) {
 		make_room(n, g, from);
 		return;

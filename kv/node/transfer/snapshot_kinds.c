@@ -11,6 +11,8 @@ static int begin_install(struct snapshot_fetch *f)
 
 static int replace_state(struct snapshot_fetch *f)
 {
+	if (!copy_may_drop(kv__copy(f->group))) /* it has learned that meanwhile */
+		return ERR_CANCELED;
 	kv__transfer_enter(f, TRANSFER_REPLACING);
 	return kv__transfer_job(f, KV_JOB_INSTALL_FINISH);
 }

@@ -197,7 +197,7 @@ static enum kv_source_verdict check_learner(struct node_group *g, uint32_t peer)
 		return KV_SOURCE_ASK_LEADER;
 	if (s.epoch < listed->epoch || engine_applied(kv_apply_engine(g->apply)) < s.epoch_slot)
 		return KV_SOURCE_ASK_LATER; /* a state of an earlier epoch is of no use to it */
-	return kv__move_drops_kept_copy(g) ? KV_SOURCE_ASK_LATER : KV_SOURCE_OFFERS;
+	return KV_SOURCE_OFFERS;
 }
 
 /* Members get a state one at a time, so that the group has its second sound replica soon. */
@@ -213,13 +213,12 @@ static bool serves_a_member(const struct node_group *g, uint32_t but)
 	return false;
 }
 
-/* What a damaged replica can read is right, and a patch reads little. */
-static bool can_give(const struct node_group *g, const struct kv_patch_wish *patch)
+static enum copy_purpose purpose_of(const struct node_group *g, uint32_t peer,
+				    const struct kv_patch_wish *patch)
 {
-	if (patch->least)
-		return kv__patch_trusts(g);
-	return !kv_replica_refused(g->replica, NULL) && !kv_replica_damage(g->replica, NULL) &&
-	       !kv__is_halted(g->node);
+	if (learns(g, peer))
+		return patch->least ? COPY_FOR_LEARNER_PATCH : COPY_FOR_LEARNER_WHOLE;
+	return patch->least ? COPY_FOR_PATCH : COPY_FOR_WHOLE;
 }
 
 /* Sorting a long change list may outlast the receiver's call. Its next call must not begin anew. */
@@ -242,17 +241,19 @@ static enum kv_source_verdict open_source(struct kv_node *n, const struct kv_sna
 	struct snapshot_source *s;
 	struct paxos_status status;
 	enum kv_source_verdict verdict;
+	int err;
 
 	if (!g)
 		return KV_SOURCE_NO_STATE;
-	if (!can_give(g, &q->patch))
+	err = copy_may_give(kv__copy(g), purpose_of(g, peer, &q->patch), peer);
+	if (err == ERR_AMNESIA)
 		return KV_SOURCE_UNFIT;
 	kv_replica_status(g->replica, env_mono_ns(n->env), &status);
 	if (q->patch.unless_log && q->patch.base + 1 >= status.log_start) {
 		kv__source_relent(g, peer);
 		return KV_SOURCE_USE_LOG;
 	}
-	if (!learns(g, peer) && g->scrub.disputed)
+	if (err)
 		return KV_SOURCE_DISPUTED; /* the copy would outvote the other state */
 	if (!learns(g, peer) && serves_a_member(g, peer))
 		return KV_SOURCE_ASK_LATER;

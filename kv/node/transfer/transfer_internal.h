@@ -143,7 +143,6 @@ extern const struct transfer_kind kv__snapshot_kind;
 extern const struct transfer_kind kv__repair_kind;
 
 /* ---- patch_fetch.c ---- */
-bool kv__patch_trusts(const struct node_group *g); /* its slot says what its state holds */
 bool kv__patch_takes(const struct node_group *g);
 enum patch_outcome {
 	PATCH_TRIED,	  /* one patch is installed, unless *err says why not */

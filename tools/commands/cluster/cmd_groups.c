@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "observe/health/census_shards.h"
+#include "tools/commands/cluster/groups_discard.h"
 #include "tools/commands/commands.h"
 #include "tools/output/status_text.h"
 #include "tools/cli/steering.h"
@@ -12,14 +13,16 @@ static const char help[] =
 	"       paxfs groups add [N]\n"
 	"       paxfs groups drain ID [--wait] | resume ID\n"
 	"       paxfs groups lead ID NODE\n"
-	"       paxfs groups members ID A,B,C\n\n"
+	"       paxfs groups members ID A,B,C\n"
+	"       paxfs groups discard ID NODE [--yes]\n\n"
 	"Lists the groups: leader, members, epoch, estimated size, calls a second, shards,\n"
 	"and the move under way. Exit status 1 if a group lacks a copy.\n\n"
 	"  add      makes N empty groups (default 1); the balancer does so when it must\n"
 	"  drain    moves all shards off group ID, and gives it no new ones\n"
 	"  resume   ends a drain\n"
 	"  lead     makes the member NODE the leader of group ID\n"
-	"  members  moves group ID to 1, 3 or 5 nodes; its present members undo a move\n\n"
+	"  members  moves group ID to 1, 3 or 5 nodes; its present members undo a move\n"
+	"  discard  gives up the copy on NODE, which differs and was kept\n\n"
 	"`lead` and `members` wait for the result. They pin it: the balancer leaves it\n"
 	"alone until `paxfs balance --on`.\n\n";
 
@@ -289,6 +292,10 @@ static int words(struct steering *s, int count, char **word)
 		    !kv_members_ok(&q->members))
 			return cli_usage("groups", "give a group and 1, 3 or 5 different nodes: paxfs "
 					 "groups members 7 1,2,4");
+	} else if (count > 0 && parse_is(word[0], "discard")) {
+		s->run = groups_discard;
+		if (!ok || !steering_parse_ids(word[2], 1, &q->node, &ids))
+			return cli_usage("groups", "give a group and a node: paxfs groups discard 7 2");
 	} else if (count > 0) {
 		return cli_unexpected("groups", word[0]);
 	}
@@ -300,7 +307,7 @@ int cmd_groups(int argc, char **argv)
 	struct steering s = {0};
 	const struct cli_option options[] = {
 		{"-w, --wait", "show progress until the drained group is empty", .set = &s.waits},
-		{"-y, --yes", "do not ask before a group gets fewer copies", .set = &s.agreed},
+		{"-y, --yes", "do not ask before a copy is deleted", .set = &s.agreed},
 		{0}};
 	struct cli_line l = {help, options, .client = &s.options, .words_max = INT_MAX,
 			     .lists = true};

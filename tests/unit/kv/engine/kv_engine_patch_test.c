@@ -295,7 +295,7 @@ static void check_tally_refuses(void)
 {
 	uint32_t before = ef_checksum(f.g);
 
-	CHECK_ERR(decide(), ERR_CORRUPT);
+	CHECK_ERR(decide(), ERR_CONDITION);
 	CHECK_CONTAINS(engine_install_why(f.g), "tally");
 	CHECK_INT_EQ(ef_checksum(f.g), before);
 	copy_whole();

@@ -172,7 +172,7 @@ static void a_mend_is_noted_and_checked_again(void)
 	check_note(2, KV_SCRUB_ABSENT, KV_SCRUB_LEFT);
 }
 
-static void only_an_old_member_settles_a_dispute(void)
+static void a_dispute_keeps_its_witnesses(void)
 {
 	status.level = KV_LEVEL_TALLIES;
 	nodes[2].diverged = 100;
@@ -182,21 +182,21 @@ static void only_an_old_member_settles_a_dispute(void)
 	for (int i = 0; i < 2; i++) {
 		elect();
 		scrub();
-		check_note(2, KV_SCRUB_DISPUTED, KV_SCRUB_LEFT);
+		check_note(2, KV_SCRUB_DIVERGED, KV_SCRUB_LEFT);
+		CHECK_INT_EQ(s->record.witnesses.nodes[2], 3);
 	}
-	nodes[3].successor = 0;
+	nodes[2].diverged = 0;
 	scrub();
-	check_note(2, KV_SCRUB_DIVERGED, KV_SCRUB_REPAIRED);
 	CHECK_INT_EQ(s->record.witnesses.count, 0);
 }
 
 static void damage_is_stopped_and_checked_again(void)
 {
 	nodes[2].rotten = 100;
-	nodes[3].diverged = 190;
+	nodes[3].rotten = 190;
 	scrub();
 	check_note(2, KV_SCRUB_UNREADABLE, KV_SCRUB_REPAIRED);
-	check_note(3, KV_SCRUB_DIVERGED, KV_SCRUB_REPAIRED);
+	check_note(3, KV_SCRUB_UNREADABLE, KV_SCRUB_REPAIRED);
 	CHECK_U64_EQ(s->record.bytes, RECORDS);
 	CHECK_INT_EQ(kv_scrub_damaged(&s->record), 0);
 }
@@ -208,7 +208,7 @@ static void another_tally_is_a_finding(void)
 	CHECK_INT_EQ(s->record.note_count, 0); /* node 3 has not counted yet */
 	nodes[3].tally = 8;
 	scrub();
-	CHECK_INT_EQ(nodes[3].stops, 1);
+	CHECK_INT_EQ(nodes[3].stops, 0);
 	CHECK_INT_EQ(s->record.notes[0].fault, KV_SCRUB_DIVERGED);
 }
 
@@ -239,9 +239,9 @@ static void a_copy_without_a_tally_is_not_outvoted(void)
 	check_note(3, KV_SCRUB_DIVERGED, KV_SCRUB_LEFT);
 }
 
-static void a_first_count_yields_only_to_more_records(void)
+static void more_records_prove_nothing(void)
 {
-	for (uint64_t records = RECORDS + 1; records >= RECORDS; records--) {
+	for (uint64_t records = RECORDS + 1; records >= RECORDS - 1; records--) {
 		nodes[3] = (struct model){.tally = 8, .records = records, .untrusted = true};
 		checks = counts = 0;
 		scrub();
@@ -250,9 +250,6 @@ static void a_first_count_yields_only_to_more_records(void)
 		CHECK_INT_EQ(counts, 1); /* not one for each range */
 		CHECK_INT_EQ(checks, 1 + (RECORDS + RANGE - 1) / RANGE);
 	}
-	nodes[3].records = RECORDS - 1;
-	scrub();
-	CHECK_INT_EQ(nodes[3].stops, 1);
 }
 
 static void a_kept_copy_and_its_clone_outvote_nobody(void)
@@ -266,7 +263,8 @@ static void a_kept_copy_and_its_clone_outvote_nobody(void)
 	nodes[1] = nodes[3];
 	nodes[1].successor = 5;
 	scrub();
-	check_note(2, KV_SCRUB_DISPUTED, KV_SCRUB_LEFT);
+	check_note(2, KV_SCRUB_DIVERGED, KV_SCRUB_LEFT);
+	CHECK_INT_EQ(s->record.witnesses.nodes[0], 1);
 }
 
 static void one_bad_check_stops_nobody(void)
@@ -318,10 +316,10 @@ static void neighbouring_bad_blocks_of_two_replicas_heal_in_turn(void)
 static void two_of_five_stop_in_turn(void)
 {
 	status.member_count = 5;
-	nodes[2].rotten = nodes[4].diverged = 100;
+	nodes[2].rotten = nodes[4].rotten = 100;
 	scrub();
 	check_note(2, KV_SCRUB_UNREADABLE, KV_SCRUB_REPAIRED);
-	check_note(4, KV_SCRUB_DIVERGED, KV_SCRUB_REPAIRED);
+	check_note(4, KV_SCRUB_UNREADABLE, KV_SCRUB_REPAIRED);
 }
 
 static void two_that_differ_decide_nothing(void)
@@ -394,13 +392,13 @@ static void a_new_leader_goes_on_and_keeps_the_schedule(void)
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, sound_replicas_are_read_once),
 	CHECK_TEST_WITH(setup, teardown, a_mend_is_noted_and_checked_again),
-	CHECK_TEST_WITH(setup, teardown, only_an_old_member_settles_a_dispute),
+	CHECK_TEST_WITH(setup, teardown, a_dispute_keeps_its_witnesses),
 	CHECK_TEST_WITH(setup, teardown, damage_is_stopped_and_checked_again),
 	CHECK_TEST_WITH(setup, teardown, another_tally_is_a_finding),
 	CHECK_TEST_WITH(setup, teardown, short_replicas_outvote_nobody),
 	CHECK_TEST_WITH(setup, teardown, short_replicas_outvote_nobody_while_they_recount),
 	CHECK_TEST_WITH(setup, teardown, a_copy_without_a_tally_is_not_outvoted),
-	CHECK_TEST_WITH(setup, teardown, a_first_count_yields_only_to_more_records),
+	CHECK_TEST_WITH(setup, teardown, more_records_prove_nothing),
 	CHECK_TEST_WITH(setup, teardown, a_kept_copy_and_its_clone_outvote_nobody),
 	CHECK_TEST_WITH(setup, teardown, one_bad_check_stops_nobody),
 	CHECK_TEST_WITH(setup, teardown, nobody_stops_without_a_sound_majority),

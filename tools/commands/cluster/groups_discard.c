@@ -1,0 +1,100 @@
+#include "tools/commands/cluster/groups_discard.h"
+
+#include <unistd.h>
+
+#include "base/err.h"
+#include "kv/roster/kept.h"
+#include "kv/scrub_wire.h"
+#include "kv/wire.h"
+#include "tools/ask/asking.h"
+
+static bool has_source(const struct census *c, uint32_t group, uint32_t node)
+{
+	const struct kv_members *m = &c->roster.groups[group].members;
+
+	for (uint32_t i = 0; i < m->count; i++) {
+		const struct kv_group_report *x = kv_survey_replica(&c->survey, m->ids[i], group);
+
+		if (m->ids[i] != node && x && !x->repair)
+			return true;
+	}
+	return false;
+}
+
+static int check(const struct census *c, uint32_t group, uint32_t node)
+{
+	if (group >= c->roster.group_count)
+		return cli_error(CLI_FAILED, "there is no group %u: see `paxfs groups`", group);
+	if (!kv_roster_node(&c->roster, node))
+		return cli_error(CLI_FAILED, "there is no node %u: see `paxfs nodes`", node);
+	if (!c->survey.of[node])
+		return cli_error(CLI_UNREACHABLE,
+				 "node %u does not answer: start it, or give up all its copies with "
+				 "`paxfs nodes replace %u`",
+				 node, node);
+	if (!kv_has(c->survey.of[node]->level, KV_FEATURE_KEPT_COPIES))
+		return cli_error(CLI_FAILED, "node %u runs an older paxfs: upgrade it first", node);
+	if (!kv_is_kept(&c->survey, &c->roster, group, node))
+		return cli_error(CLI_FAILED,
+				 "node %u has no kept copy of group %u: `paxfs health` names them", node,
+				 group);
+	if (!has_source(c, group, node))
+		return cli_error(CLI_FAILED,
+				 "no other member of group %u has a sound copy now: see `paxfs nodes`",
+				 group);
+	return CLI_OK;
+}
+
+static int confirm(const struct steering *s)
+{
+	cli_error(CLI_OK, "warning: data of group %u that only node %u has will be lost for good",
+		  s->request.group, s->request.node);
+	if (s->agreed)
+		return CLI_OK;
+	if (!isatty(STDIN_FILENO))
+		return cli_error(CLI_FAILED, "nothing was changed: add --yes to discard this copy");
+	return cli_confirm("Type \"yes\" to discard this copy: ");
+}
+
+static int tell_node(struct steering *s)
+{
+	struct reach_way way = cli_way(s->session);
+	struct asking a = {way.loop, way.transport, KV_SCRUB, .wait_ns = way.wait_ns};
+	struct buf body = BUF_INIT;
+	int err;
+
+	buf_add_slice(&body, slice_str(KV_SCRUB_DISCARD));
+	enc_u64(&body, s->request.group);
+	enc_u64(&body, s->request.node);
+	buf_must(&body);
+	a.body = buf_slice(&body);
+	asking_add(&a, kv_roster_node(&s->census->roster, s->request.node)->address);
+	err = asking_run(&a);
+	if (!err)
+		err = a.count > 0 ? a.items[0].err : ERR_UNREACHABLE;
+	asking_release(&a);
+	buf_release(&body);
+	if (err == ERR_CONDITION)
+		return cli_error(CLI_FAILED, "node %u has the only copy, or waits for a rescue",
+				 s->request.node);
+	return err ? cli_failure(s->session, err, &(struct msg){""}) : CLI_OK;
+}
+
+int groups_discard(struct steering *s)
+{
+	uint32_t group = s->request.group, node = s->request.node;
+	int rc = check(s->census, group, node);
+	bool member;
+
+	if (rc == CLI_OK)
+		rc = confirm(s);
+	if (rc == CLI_OK)
+		rc = tell_node(s);
+	if (rc != CLI_OK)
+		return rc;
+	member = kv_members_have(&s->census->roster.groups[group].members, node);
+	return steering_tell(
+		s, json_pack("{s:i, s:i, s:b}", "group", (int)group, "node", (int)node, "member", member),
+		"node %u %s its copy of group %u%s", node, member ? "replaces" : "deletes", group,
+		member ? "; when `paxfs nodes` shows no repair, run `paxfs scrub --wait`" : "");
+}

@@ -14,8 +14,8 @@ static const char help[] =
 	"go back. Only admins see the mounts.\n\n"
 	"If the store is below level 5:\n"
 	"Check your data BEFORE --finish. Up to 0.4.0, a damaged disk could leave copies\n"
-	"that lack records. --finish starts a scrub if copies differ, and in that scrub\n"
-	"two such copies can replace a whole one. So keep this order:\n"
+	"that lack records. Until the store has compared the copies, a move or a catch-up\n"
+	"can replace a whole copy by a short one. So keep this order:\n"
 	"  1. Restart the nodes with the new program and --scrub-interval 0.\n"
 	"  2. Check each copy: see \"Check your data\" in docs/upgrading.md.\n"
 	"  3. Remove that option, and run --finish.\n\n";

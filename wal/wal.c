@@ -33,6 +33,7 @@ static struct wal *wal_new(const struct wal_config *cfg)
 	w->size_limit = UINT64_MAX;
 	w->inline_io = cfg->inline_io;
 	w->on_synced = cfg->on_synced;
+	w->applied = cfg->applied;
 	w->ctx = cfg->ctx;
 	w->number_next = w->number_first = 1;
 	wal_index_init(&w->index, wal__space_count, w);
@@ -58,6 +59,7 @@ static void wal_delete(struct wal *w)
 	wal__fill_release(&w->fill);
 	wal__fill_release(&w->flight);
 	buf_release(&w->scratch);
+	buf_release(&w->restored);
 	pthread_cond_destroy(&w->prepared);
 	pthread_cond_destroy(&w->jobs_ready);
 	pthread_cond_destroy(&w->work);
@@ -110,6 +112,7 @@ int wal_open(const struct wal_config *cfg, wal_replay_fn *replay, void *replay_c
 	if (err == 0)
 		err = first_segment(w, cfg, m);
 	if (err == 0) {
+		wal__heal_at_start(w);
 		wal__rewrite_at_start(w);
 		err = threads_start(w, m);
 	}
@@ -121,7 +124,8 @@ int wal_open(const struct wal_config *cfg, wal_replay_fn *replay, void *replay_c
 	return 0;
 }
 
-/* An empty record behind all others: it proves, at the next start, that they were on disk. */
+/* A batch behind all others: it proves, at the next start, that they were on disk. Its inventory
+ * covers them all. */
 static void confirm(struct wal *w)
 {
 	struct wal_place at;
@@ -130,6 +134,7 @@ static void confirm(struct wal *w)
 	if (w->active != NULL && w->cut == 0) {
 		wal__close_unit(w);
 		wal__place(w, &(struct wal_frame){.type = WAL_CONFIRM}, &at);
+		w->inventory_due = w->inventory_old = true;
 	}
 	wal__unlock(w);
 	wal_submit(w);
@@ -173,6 +178,7 @@ uint64_t wal__append_stored(struct wal *w, const struct wal_record *r)
 	wal__unlock(w);
 	at.cells = r->cells;
 	w->cause = number;
+	w->inventory_old = true;
 	wal_index_add(&w->index, r, &at);
 	return number;
 }
@@ -193,7 +199,9 @@ void wal_submit(struct wal *w)
 {
 	bool wake = false;
 
+	wal__heal_tend(w);
 	wal__rewrite_tend(w);
+	wal__inventory_tend(w);
 	wal__lock(w);
 	if (w->fill.count > 0) {
 		w->submitted = true;
@@ -291,9 +299,12 @@ int wal_read(struct wal *w, uint32_t group, uint64_t slot, uint64_t *ballot, str
 	int err;
 
 	if (!wal_index_find(&w->index, group, slot, &want.ballot, &at))
-		return ERR_NOT_FOUND;
+		return w->has_given_up && slot < wal_index_mark(&w->index, group) ? ERR_IO
+										  : ERR_NOT_FOUND;
 	if (!read_memory(w, &at, payload, &err))
 		err = read_file(w, &at, &want, payload);
+	if (err == ERR_CORRUPT || err == ERR_IO)
+		wal__damaged(w, w->segments[at.segment - 1]);
 	if (err == 0 && at.cells != NULL) {
 		buf_move(&w->scratch, payload);
 		err = wal_record_join(

@@ -25,9 +25,9 @@
 #define WAL_SEGMENT_SIZE_DEFAULT (16u * 1024u * 1024u)
 
 enum wal_type {
-	WAL_PROMISE = 1, /* ballot; slot = 0; payload: opaque to the wal */
-	WAL_ENTRY = 2,   /* an accepted entry: ballot, slot, payload */
-	WAL_MARK = 3,    /* the group's log start: entries with slot < slot are not needed */
+	WAL_PROMISE = 1, /* ballot; slot = 0; a healed one has no payload */
+	WAL_ENTRY = 2,	 /* an accepted entry: ballot, slot, payload */
+	WAL_MARK = 3,	 /* the group's log start: entries with slot < slot are not needed */
 };
 
 struct wal_record {
@@ -57,6 +57,9 @@ struct wal_config {
 	void (*on_synced)(void *ctx);
 	/* wal_open() finds no space for a segment of @bytes. True: it tries again. May be NULL. */
 	bool (*no_space)(void *ctx, uint64_t bytes);
+	/* The owner's state on disk holds the entries of @group up to the returned slot, so the log
+	 * may give them up after damage. NULL: the log only detects damage, and heals none. */
+	uint64_t (*applied)(void *ctx, uint32_t group);
 	void *ctx;
 };
 
@@ -94,7 +97,8 @@ bool wal_busy(const struct wal *w);       /* a batch is being written */
 
 /* An accepted entry by group and slot, from memory or file (synced or not): the record with the
  * highest ballot for the slot. ERR_NOT_FOUND when truncated or never there; ERR_CORRUPT; ERR_IO,
- * also for a damaged cell. Blocks for the reads: for followers that lag. */
+ * also for a damaged cell, or a log that damage has cut.
+ * Blocks for the reads: for followers that lag. */
 int wal_read(struct wal *w, uint32_t group, uint64_t slot, uint64_t *ballot, struct buf *payload);
 
 /* Entries of @group with slot < @slot are not needed any more (an appended WAL_MARK makes it
@@ -122,6 +126,23 @@ bool wal_has_room(struct wal *w, uint64_t bytes);
 bool wal_can_take(struct wal *w, uint64_t bytes);
 /* The log has no room because the device refuses it, whatever free space the device shows. */
 bool wal_starved(struct wal *w);
+
+/* ---- healing (README.md); it needs cfg.applied ---- */
+
+void wal_flushed(struct wal *w); /* cfg.applied may have risen. Submit afterwards */
+
+struct wal_damage {
+	uint32_t found;	  /* segments, since wal_open began */
+	uint32_t waiting; /* of these: not written anew yet. Each wal_submit works on them */
+};
+struct wal_damage wal_damage(const struct wal *w);
+
+/* Reads segment @number (1, 2, ...) from the disk. NULL: there is no such segment. The caller owns
+ * the check until wal_check_end, which it calls before wal_close. */
+struct wal_check *wal_check_begin(struct wal *w, uint32_t number);
+/* Any thread. Reads about @budget bytes, and returns how many it read. 0: the check is over. */
+uint32_t wal_check_step(struct wal_check *c, uint32_t budget);
+void wal_check_end(struct wal *w, struct wal_check *c); /* notes any damage; takes NULL */
 
 struct wal_stats {
 	uint64_t batches, records, bytes, syncs;

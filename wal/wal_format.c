@@ -105,6 +105,99 @@ bool wal__seal_get(const struct wal_frame *f, struct wal_seal *out)
 	return true;
 }
 
+/* ---- what the CRC says about a damaged record ---- */
+
+#define CRC_POLYNOMIAL 0x82f63b78u /* CRC32C, reflected */
+
+static uint64_t covered_bits(const uint8_t *at)
+{
+	return 8 * ((uint64_t)WAL_RECORD_HEADER - R_LENGTH + wal__record_length(at));
+}
+
+/* A CRC is linear. This takes a difference between two of them back by one bit of input. */
+static uint32_t crc_back(uint32_t difference)
+{
+	return difference >> 31 ? (difference ^ CRC_POLYNOMIAL) << 1 | 1 : difference << 1;
+}
+
+static bool try_flip(const struct wal_image *image, uint8_t *data, uint32_t pos, uint64_t bit)
+{
+	uint8_t mask = (uint8_t)(1u << bit % 8);
+	struct wal_frame f;
+
+	data[pos + bit / 8] ^= mask;
+	if (wal__record_get(image, pos, &f))
+		return true;
+	data[pos + bit / 8] ^= mask;
+	return false;
+}
+
+bool wal__record_unflip(const struct wal_image *image, uint8_t *data, uint32_t pos)
+{
+	uint32_t difference;
+
+	CHECK(data == image->data);
+	if (pos > image->size || image->size - pos < WAL_RECORD_HEADER)
+		return false;
+	for (uint32_t bit = 0; bit < 8 * R_GENERATION; bit++) {
+		if (try_flip(image, data, pos, bit))
+			return true;
+	}
+	if (wal__record_length(data + pos) > image->size - pos - WAL_RECORD_HEADER)
+		return false;
+	difference = le32_get(data + pos + R_CRC) ^ record_crc(data + pos, image->salt);
+	for (uint64_t bit = covered_bits(data + pos); bit > 0 && difference != 0; bit--) {
+		difference = crc_back(difference);
+		if (difference == 1)
+			return try_flip(image, data, pos, 8 * (uint64_t)R_LENGTH + bit - 1);
+	}
+	return false;
+}
+
+uint64_t wal__record_generation(const uint8_t *at)
+{
+	return le64_get(at + R_GENERATION);
+}
+
+uint32_t wal__record_salt(const uint8_t *at)
+{
+	uint32_t salt = le32_get(at + R_CRC) ^ record_crc(at, 0);
+
+	for (uint64_t bit = covered_bits(at); bit > 0; bit--)
+		salt = crc_back(salt);
+	CHECK(record_crc(at, salt) == le32_get(at + R_CRC));
+	return salt;
+}
+
+/* ---- items of an inventory ---- */
+
+void wal__item_add(struct buf *items, const struct wal_item *item)
+{
+	uint8_t bytes[WAL_ITEM_SIZE];
+
+	le32_put(bytes, item->type);
+	le32_put(bytes + 4, item->group);
+	le64_put(bytes + 8, item->ballot);
+	le64_put(bytes + 16, item->slot);
+	le64_put(bytes + 24, item->count);
+	buf_add(items, bytes, sizeof(bytes));
+}
+
+bool wal__item_take(struct slice *items, struct wal_item *out)
+{
+	const uint8_t *p = items->p;
+
+	if (items->len < WAL_ITEM_SIZE)
+		return false;
+	*out = (struct wal_item){.type = (enum wal_type)le32_get(p),
+				 .group = le32_get(p + 4),
+				 .ballot = le64_get(p + 8),
+				 .slot = le64_get(p + 16),
+				 .count = le64_get(p + 24)};
+	*items = slice_of(p + WAL_ITEM_SIZE, items->len - WAL_ITEM_SIZE);
+	return true;
+}
+
 /* ---- segment header ---- */
 
 static const char magic[8] = {'P', 'A', 'X', 'F', 'S', 'W', 'A', 'L'};

@@ -21,6 +21,7 @@
 #define WAL_START   16u /* first record of a segment: generations that the files have */
 #define WAL_SEAL    17u /* last record of a segment: where its records end, which one follows */
 #define WAL_CONFIRM 18u /* empty: proves that the batch before it was synced */
+#define WAL_INVENTORY 19u /* items that name all live records; older programs skip it */
 
 #define WAL_FLAG_LAST 1u /* last record of its batch */
 #define WAL_FLAG_CELLS 2u /* an ENTRY whose blocks lie in cells */
@@ -70,6 +71,25 @@ struct wal_image {
 /* True with the record at @pos when there is a whole and right one of this generation; its payload
  * points into the image. */
 bool wal__record_get(const struct wal_image *image, uint32_t pos, struct wal_frame *out);
+
+/* Makes the bad record at @pos pass its checks by flipping one bit of @data, the image's bytes.
+ * False, and nothing changed: no bit does. */
+bool wal__record_unflip(const struct wal_image *image, uint8_t *data, uint32_t pos);
+uint64_t wal__record_generation(const uint8_t *at); /* unchecked */
+/* The one salt with which the record at @at passes its CRC. The caller has checked its length. */
+uint32_t wal__record_salt(const uint8_t *at);
+
+#define WAL_ITEM_SIZE 32u
+
+struct wal_item { /* a promise, a mark, or entries of one ballot in consecutive slots */
+	enum wal_type type;
+	uint32_t group;
+	uint64_t ballot, slot;
+	uint64_t count; /* of entries */
+};
+
+void wal__item_add(struct buf *items, const struct wal_item *item);
+bool wal__item_take(struct slice *items, struct wal_item *out); /* false: none is left */
 
 struct wal_seal {
 	uint32_t next_number;

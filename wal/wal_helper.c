@@ -94,7 +94,8 @@ static bool is_its_turn(struct wal *w, const struct wal_segment *s)
 	bool yes;
 
 	wal__lock(w);
-	yes = s->number == 1 || s->file != NULL || w->segments[s->number - 2]->durable > 0;
+	yes = s->number == 1 || s->file != NULL || w->segments[s->number - 2]->durable > 0 ||
+	      w->segments[s->number - 2]->health != WAL_SOUND;
 	wal__unlock(w);
 	return yes;
 }
@@ -144,12 +145,14 @@ bool wal__prepare_or_fail(struct wal *w, struct wal_segment *s)
 static void job_run(struct wal *w)
 {
 	struct wal_segment *s = TAILQ_FIRST(&w->jobs);
-	bool load = s->load;
+	bool load = s->load, renews = s->health == WAL_RENEWING;
 
 	TAILQ_REMOVE(&w->jobs, s, job);
 	wal__unlock(w);
 	if (load)
 		wal__rewrite_load(w, s);
+	else if (renews)
+		wal__renew(w, s);
 	else
 		(void)wal__prepare_or_fail(w, s);
 	wal__lock(w);

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "cell/cell_set.h"
+#include "wal/wal_format.h"
 
 /* Slots are dense but for jumps (a snapshot was installed), so entries are kept in pages of
  * consecutive slots, and only pages with entries exist. */
@@ -20,6 +21,7 @@ struct page {
 	RB_ENTRY(page) node;
 	uint64_t number; /* slot / PAGE_SLOTS */
 	uint32_t used;
+	uint64_t ballot; /* that all its entries have had; 0: they differed */
 	struct entry entries[PAGE_SLOTS];
 };
 
@@ -140,6 +142,7 @@ static void entry_add(struct wal_index *x, struct wal_index_group *g, const stru
 	e = &p->entries[r->slot % PAGE_SLOTS];
 	if (e->at.segment != 0 && r->ballot < e->ballot)
 		return;
+	p->ballot = p->used == 0 || p->ballot == r->ballot ? r->ballot : 0;
 	if (e->at.segment == 0)
 		p->used++;
 	e->ballot = r->ballot;
@@ -286,4 +289,55 @@ uint64_t wal_index_mark(const struct wal_index *x, uint32_t group)
 	const struct wal_index_group *g = group_find(x, group);
 
 	return g != NULL ? g->mark : 0;
+}
+
+uint64_t wal_index_promise(const struct wal_index *x, uint32_t group)
+{
+	const struct wal_index_group *g = group_find(x, group);
+
+	return g != NULL ? g->promise : 0;
+}
+
+static bool lies_in(const struct wal_place *at, uint32_t segment)
+{
+	return at->segment != 0 && (segment == 0 || at->segment == segment);
+}
+
+/* Extends @run, the item of entries that is still open. A full page of one ballot takes one step.
+ */
+static void page_items(const struct page *p, uint32_t segment, struct wal_item *run,
+		       struct buf *items)
+{
+	uint32_t step = segment == 0 && p->used == PAGE_SLOTS && p->ballot != 0 ? PAGE_SLOTS : 1;
+
+	for (uint32_t i = 0; i < PAGE_SLOTS; i += step) {
+		uint64_t slot = p->number * PAGE_SLOTS + i, ballot = p->entries[i].ballot;
+
+		if (!lies_in(&p->entries[i].at, segment))
+			continue;
+		if (slot != run->slot + run->count || ballot != run->ballot) {
+			if (run->count > 0)
+				wal__item_add(items, run);
+			*run = (struct wal_item){WAL_ENTRY, run->group, ballot, slot, 0};
+		}
+		run->count += step;
+	}
+}
+
+void wal_index_items(const struct wal_index *x, uint32_t segment, struct buf *items)
+{
+	for (struct wal_index_group *g = x->groups; g != NULL; g = g->hh.next) {
+		struct wal_item run = {.type = WAL_ENTRY, .group = g->id};
+		struct page *p;
+
+		if (lies_in(&g->promise_at, segment))
+			wal__item_add(items,
+				      &(struct wal_item){WAL_PROMISE, g->id, g->promise, 0, 0});
+		if (lies_in(&g->mark_at, segment))
+			wal__item_add(items, &(struct wal_item){WAL_MARK, g->id, 0, g->mark, 0});
+		RB_FOREACH(p, page_tree, &g->pages)
+			page_items(p, segment, &run, items);
+		if (run.count > 0)
+			wal__item_add(items, &run);
+	}
 }

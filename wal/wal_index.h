@@ -48,4 +48,9 @@ void wal_index_list(const struct wal_index *x, uint32_t segment, size_t count, s
 /* The group's mark: entries below are not needed. 0 when none was set. */
 uint64_t wal_index_mark(const struct wal_index *x, uint32_t group);
 
+uint64_t wal_index_promise(const struct wal_index *x, uint32_t group); /* 0: it has none */
+
+/* Adds items (wal_format.h) for the live records in @segment, or for all of them if that is 0. */
+void wal_index_items(const struct wal_index *x, uint32_t segment, struct buf *items);
+
 #endif

@@ -20,6 +20,7 @@
 #define WAL_SEGMENT_SIZE_MIN	 (20u * 1024u)
 #define WAL_SEGMENT_SIZE_LIMIT	 (1u << 30)
 #define WAL_FILES_MAX		 65536u
+#define WAL_BAD_READS_MAX	 64u	    /* of a segment: a disk may take seconds for each */
 #define WAL_NUMBER_JUMP		 (1u << 20) /* batches that a crash may lose unseen */
 
 /*          wal__space_next          wal__roll                 wal__roll
@@ -37,6 +38,12 @@ enum wal_role {
 	WAL_ACTIVE,
 };
 
+/*        wal__damaged            nothing in it is live             the helper
+ * SOUND --------------> DAMAGED -----------------------> RENEWING ------------> SOUND
+ *                          ^------------------------------------' it has failed
+ */
+enum wal_health { WAL_SOUND, WAL_DAMAGED, WAL_RENEWING };
+
 struct wal_segment {
 	uint32_t number; /* of the file: 1, 2, ... */
 	enum wal_role role; /* owner */
@@ -49,7 +56,10 @@ struct wal_segment {
 	bool queued;	  /* the helper has it */
 	bool failed;	  /* the helper could not prepare it */
 	bool load;	  /* the helper's job is to read it, not to prepare it */
-	struct wal_file *file; /* constant once set */
+	enum wal_health health; /* only the owner changes it */
+	uint32_t written;	/* this generation's synced records end here; 0: it has none */
+	bool has_seal;		/* on disk */
+	struct wal_file *file;	/* once set, only a renewal replaces it */
 	TAILQ_ENTRY(wal_segment) job;
 
 	uint32_t slot; /* header slot of `durable`; whoever prepares it */
@@ -57,7 +67,7 @@ struct wal_segment {
 	/* owner */
 	uint64_t live_count, live_bytes;
 	uint64_t free_after;
-	bool unreadable; /* could not be read for rewriting */
+	bool unreadable; /* its move or renewal has failed; wal_flushed allows another try */
 };
 
 TAILQ_HEAD(wal_jobs, wal_segment);
@@ -87,7 +97,7 @@ struct wal_fill {
 	size_t set_count;
 };
 
-enum wal_load { WAL_LOAD_IDLE, WAL_LOAD_RUNNING, WAL_LOAD_DONE, WAL_LOAD_FAILED };
+enum wal_load { WAL_LOAD_IDLE, WAL_LOAD_RUNNING, WAL_LOAD_DONE };
 
 struct wal {
 	struct wal_device *device;
@@ -97,6 +107,7 @@ struct wal {
 	uint64_t size_max, size_limit; /* the owner's; see wal_set_budget */
 	bool inline_io;
 	void (*on_synced)(void *ctx);
+	uint64_t (*applied)(void *ctx, uint32_t group);
 	void *ctx;
 
 	/* owner */
@@ -115,6 +126,11 @@ struct wal {
 	uint64_t number_first;	/* of this run: constant after recovery, as is ... */
 	uint64_t number_found;	/* ... the last batch that recovery saw on disk */
 	struct buf scratch;
+	struct wal_damage damage;
+	struct buf restored; /* items: promises and marks that the start still has to append */
+	bool inventory_old;  /* records have followed the last one */
+	bool inventory_due;
+	bool has_given_up; /* entries, without telling the owner */
 
 	pthread_mutex_t lock;
 	pthread_cond_t work;	   /* the writer waits for: submitted, stop */
@@ -187,6 +203,7 @@ const uint8_t *wal__fill_find(const struct wal_fill *f, uint32_t number, uint32_
 /* wal_place.c: which record goes where. Owner, under lock. */
 uint64_t wal__place(struct wal *w, const struct wal_frame *f, struct wal_place *at);
 void wal__close_unit(struct wal *w);
+void wal__roll(struct wal *w);
 uint32_t wal__position(struct wal *w); /* end of what is placed in the active segment */
 uint32_t wal__limit(const struct wal *w); /* where records of a segment must end */
 
@@ -195,6 +212,7 @@ void wal__segment_name(char out[WAL_DEVICE_NAME_MAX], uint32_t number);
 struct wal_segment *wal__segment_add(struct wal *w); /* the next file number; no file yet */
 struct wal_segment *wal__space_next(struct wal *w);  /* under lock: takes the spare, or another */
 struct wal_segment *wal__space_pick(struct wal *w, bool beyond_limits); /* under lock */
+void wal__next_generation(struct wal *w, struct wal_segment *s);	/* under lock */
 void wal__space_tend(struct wal *w); /* sees to a spare */
 bool wal__on_disk(const struct wal *w, const struct wal_segment *s); /* all that concerns @s */
 bool wal__space_short(struct wal *w);		     /* little is left to be written to */
@@ -208,6 +226,22 @@ void wal__space_count(void *ctx, const struct wal_place *at, bool live); /* for 
 void wal__rewrite_at_start(struct wal *w); /* before the threads run; it only reads */
 void wal__rewrite_tend(struct wal *w);
 void wal__rewrite_load(struct wal *w, struct wal_segment *s); /* helper */
+
+/* wal_inventory.c. Owner. */
+void wal__inventory_tend(struct wal *w); /* appends one if it is due */
+/* At the start: makes the index hold @items, which a record in @source has named. ERR_CORRUPT: an
+ * entry is missing that is not applied. ERR_NOMEM. Marks and promises come first, then @entries. */
+int wal__inventory_settle(struct wal *w, struct slice items, const struct wal_segment *source,
+			  bool entries, struct msg *m);
+struct wal_record wal__item_record(const struct wal_item *item); /* of a promise or a mark */
+
+/* wal_heal.c. Owner. */
+void wal__damaged(struct wal *w, struct wal_segment *s);
+void wal__heal_at_start(struct wal *w); /* before the threads run */
+void wal__heal_tend(struct wal *w);
+void wal__heal_unreadable(struct wal *w,
+			  struct wal_segment *s);      /* all that a move has left in it */
+void wal__renew(struct wal *w, struct wal_segment *s); /* helper */
 
 /* wal_writer.c */
 void wal__write_submitted(struct wal *w); /* inline_io; on the caller */

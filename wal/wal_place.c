@@ -115,7 +115,7 @@ static void start_add(struct wal *w)
 	mem_free(items);
 }
 
-static void roll(struct wal *w)
+void wal__roll(struct wal *w)
 {
 	struct wal_segment *next = wal__space_next(w);
 
@@ -127,6 +127,7 @@ static void roll(struct wal *w)
 	w->active = next;
 	w->tail = WAL_DATA_START;
 	w->look = true;
+	w->inventory_due = w->inventory_old = true;
 	start_add(w);
 }
 
@@ -148,7 +149,7 @@ uint64_t wal__place(struct wal *w, const struct wal_frame *f, struct wal_place *
 			(u->cells >= UNIT_CELLS && (f->flags & WAL_FLAG_CELLS) != 0)))
 		wal__close_unit(w);
 	if (w->active == NULL || w->cut != 0 || !fits(w, size))
-		roll(w);
+		wal__roll(w);
 	CHECK(fits(w, size));
 	if (!w->open)
 		unit_open(w);

@@ -9,41 +9,12 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "wal/wal_internal.h"
+#include "wal/wal_recover_internal.h"
 #include "wal/wal_scan.h"
 
-#define WAL_ADVICE "this node may have forgotten what it promised, and must not vote again"
+#define PAGE 4096u /* a bad sector makes so many bytes unreadable */
 
-#define PAGE	      4096u /* a bad sector makes so many bytes unreadable */
-#define BAD_PAGES_MAX 64u   /* of a segment: a disk may take seconds for each */
-
-struct found {
-	struct wal_segment *segment;
-	struct wal_header header; /* generation 0: none is valid */
-	uint64_t required;	  /* something on disk says that it has this generation or more */
-	bool begun;		  /* records were placed in it, or a SEAL says they may be */
-	bool sealed;
-	struct wal_seal seal;
-	uint64_t seal_batch;
-	uint32_t cut; /* not sealed: its records end here */
-	bool torn;
-};
-
-struct recovery {
-	struct wal *w;
-	struct found *found; /* by file number - 1 */
-	uint32_t count;
-	struct found **order; /* by generation; those without are first */
-	uint8_t *data;	      /* of one segment */
-	uint32_t readable;    /* bytes of `data` before its first unreadable page */
-	bool has_ended;	      /* an earlier segment was begun and not sealed */
-	uint64_t batch_last;
-	uint64_t synced_min; /* a batch that was on disk for certain */
-	uint32_t lost;	     /* file number beyond all, of which something on disk tells; 0: none */
-	struct msg *m;
-};
-
-static int damaged(const struct recovery *r, uint32_t number, const char *what)
+int wal__refusal(const struct recovery *r, uint32_t number, const char *what)
 {
 	return msg_set(r->m, ERR_CORRUPT, "log segment %08" PRIu32 ".wal %s; " WAL_ADVICE, number,
 		       what);
@@ -54,139 +25,37 @@ static int unreadable(const struct recovery *r, const struct found *f, uint32_t 
 	char what[64];
 
 	(void)snprintf(what, sizeof(what), "cannot be read at byte %" PRIu32, at);
-	return damaged(r, f->segment->number, what);
+	return wal__refusal(r, f->segment->number, what);
 }
 
-/* ---- files ---- */
-
-struct listing {
-	uint32_t count, max;
-	uint64_t size;	   /* of the smallest, */
-	uint32_t smallest; /* which is this one */
-	uint8_t there[WAL_FILES_MAX / 8 + 1];
-};
-
-static void list_one(void *ctx, const char *name, uint64_t size)
+/* Puts the verdict on @err, with its text in r->m, off until prove(). */
+int wal__tolerate(struct recovery *r, struct wal_segment *s, int err)
 {
-	struct listing *l = ctx;
-	char again[WAL_DEVICE_NAME_MAX];
-	unsigned long number = strtoul(name, NULL, 10);
-
-	if (number == 0 || number > WAL_FILES_MAX)
-		return;
-	wal__segment_name(again, (uint32_t)number);
-	if (strcmp(again, name) != 0)
-		return;
-	l->count++;
-	l->there[number / 8] |= (uint8_t)(1u << number % 8);
-	if (number > l->max)
-		l->max = (uint32_t)number;
-	if (l->count == 1 || size < l->size) {
-		l->size = size;
-		l->smallest = (uint32_t)number;
-	}
-}
-
-static int open_one(struct recovery *r, struct found *f)
-{
-	struct wal_segment *s = wal__segment_add(r->w);
-	char name[WAL_DEVICE_NAME_MAX];
-
-	f->segment = s;
-	wal__segment_name(name, s->number);
-	return r->w->device->ops->open(r->w->device, name, &s->file, r->m);
-}
-
-/* The newest of the two headers. */
-static int header_read(struct recovery *r, struct found *f)
-{
-	struct wal_segment *s = f->segment;
-	uint8_t bytes[WAL_HEADER_SIZE];
-	struct wal_header h;
-
-	for (uint32_t slot = 0; slot < 2; slot++) {
-		int err = r->w->device->ops->pread(s->file, bytes, sizeof(bytes),
-						   (uint64_t)slot * WAL_HEADER_SLOT, r->m);
-
-		if (err ==
-		    ERR_IO) /* like a damaged one: check_complete() tells whether it matters */
-			continue;
-		if (err != 0)
-			return err;
-		switch (wal__header_get(bytes, &h)) {
-		case WAL_HEADER_NONE:
-			continue;
-		case WAL_HEADER_VERSION:
-			return msg_set(r->m, ERR_UNSUPPORTED,
-				       "log segment %08" PRIu32 ".wal has a format version that "
-				       "this program does not know",
-				       s->number);
-		case WAL_HEADER_OK:
-			break;
-		}
-		if (h.generation <= f->header.generation)
-			continue;
-		f->header = h;
-		s->slot = slot;
-		s->durable = s->generation = h.generation;
-		s->salt = h.salt;
-		s->block = h.block;
-	}
-	return 0;
-}
-
-static int header_check(struct recovery *r, const struct found *f, const struct listing *l)
-{
-	const struct wal_header *h = &f->header;
-
-	if (h->generation == 0)
-		return 0;
-	if (h->number != f->segment->number)
-		return damaged(r, f->segment->number, "was another file of the log");
-	if (h->size < WAL_SEGMENT_SIZE_MIN || h->size > WAL_SEGMENT_SIZE_LIMIT || h->block < 512 ||
-	    h->block > WAL_DEVICE_BLOCK_MAX || (h->block & (h->block - 1)) != 0 ||
-	    h->generation > WAL_NUMBER_MAX || h->synced > WAL_NUMBER_MAX ||
-	    h->used > WAL_NUMBER_MAX || h->active_generation > WAL_NUMBER_MAX)
-		return damaged(r, f->segment->number, "has an invalid header");
-	if (h->size > l->size)
-		return damaged(r, l->smallest, "was cut short");
-	return 0;
-}
-
-static int files_open(struct recovery *r)
-{
-	struct wal *w = r->w;
-	struct listing l = {0};
-	uint32_t size = 0;
-	int err = w->device->ops->list(w->device, list_one, &l, r->m);
-
-	if (err != 0)
+	if (err != ERR_CORRUPT || r->w->applied == NULL)
 		return err;
-	for (uint32_t i = 1; l.count < l.max; i++) {
-		if ((l.there[i / 8] & (1u << i % 8)) == 0)
-			return damaged(r, i, "is missing");
-	}
-	r->count = l.count;
-	r->found = mem_must_alloc(l.count * sizeof(*r->found));
-	r->order = mem_must_alloc(l.count * sizeof(struct found *));
-	for (uint32_t i = 0; i < l.count; i++) {
-		r->order[i] = &r->found[i];
-		err = open_one(r, &r->found[i]);
-		if (err == 0)
-			err = header_read(r, &r->found[i]);
-		if (err == 0)
-			err = header_check(r, &r->found[i], &l);
-		if (err != 0)
-			return err;
-		if (r->found[i].header.generation == 0)
-			continue;
-		if (size != 0 && size != r->found[i].header.size)
-			return damaged(r, i + 1, "has another size than the others");
-		size = r->found[i].header.size;
-	}
-	if (size != 0)
-		w->segment_size = size; /* of what is there, whatever the configuration says */
+	if (s->health == WAL_SOUND)
+		r->damage = *r->m;
+	wal__damaged(r->w, s);
 	return 0;
+}
+
+static bool is_behind_hole(const struct recovery *r, const struct found *f, uint32_t at)
+{
+	return f->header.generation > r->hole.generation ||
+	       (f->header.generation == r->hole.generation && at > r->hole.at);
+}
+
+static int note_hole(struct recovery *r, const struct found *f, uint32_t at, int err)
+{
+	if (is_behind_hole(r, f, at))
+		r->hole = (struct position){f->header.generation, at};
+	return wal__tolerate(r, f->segment, err);
+}
+
+int wal__note_lost_file(struct recovery *r, struct wal_segment *s, int err)
+{
+	r->lacks_file |= err != 0;
+	return wal__tolerate(r, s, err);
 }
 
 /* ---- first pass ---- */
@@ -204,8 +73,9 @@ static void require(struct recovery *r, uint32_t number, uint64_t generation)
 	/* Generation 0 is a file that may not have been there yet. */
 	if (number == 0 || generation == 0)
 		return;
+	r->w->generation_last = wal__max(r->w->generation_last, generation);
 	if (number > r->count)
-		r->lost = number;
+		r->lost = (uint32_t)wal__max(r->lost, number);
 	else
 		r->found[number - 1].required =
 			wal__max(r->found[number - 1].required, generation);
@@ -215,27 +85,37 @@ static void require(struct recovery *r, uint32_t number, uint64_t generation)
 static int segment_read(struct recovery *r, const struct found *f)
 {
 	const struct wal_device_ops *ops = r->w->device->ops;
-	uint32_t size = r->w->segment_size, bad = 0;
+	uint32_t size = r->w->segment_size;
 	int err = ops->pread(f->segment->file, r->data, size, 0, r->m);
 
-	r->readable = size;
+	r->bad_count = 0;
 	if (err != ERR_IO)
 		return err;
-	for (uint32_t at = WAL_DATA_START; at < size; at += PAGE) {
+	memset(r->data, 0, size);
+	for (uint32_t at = WAL_DATA_START; at < size && r->bad_count < WAL_BAD_READS_MAX;
+	     at += PAGE) {
 		uint32_t len = size - at < PAGE ? size - at : PAGE;
 
 		if (ops->pread(f->segment->file, r->data + at, len, at, NULL) == 0)
 			continue;
 		memset(r->data + at, 0, len);
-		if (bad++ == 0)
-			r->readable = at;
-		if (bad > BAD_PAGES_MAX)
-			return unreadable(r, f, r->readable);
+		r->bad[r->bad_count++] = at;
 	}
-	if (bad > 0)
-		log_warn("log segment %08" PRIu32 ".wal cannot be read at byte %" PRIu32
-			 ": check this node's disk",
-			 f->segment->number, r->readable);
+	if (r->bad_count == 0)
+		return 0;
+	log_warn("log segment %08" PRIu32 ".wal cannot be read at byte %" PRIu32,
+		 f->segment->number, r->bad[0]);
+	(void)wal__tolerate(r, f->segment, unreadable(r, f, r->bad[0]));
+	return 0;
+}
+
+/* The first unreadable page that ends behind @pos; 0: there is none. */
+static uint32_t bad_page_from(const struct recovery *r, uint32_t pos)
+{
+	for (uint32_t i = 0; i < r->bad_count; i++) {
+		if (r->bad[i] + PAGE > pos || i + 1 == WAL_BAD_READS_MAX)
+			return r->bad[i];
+	}
 	return 0;
 }
 
@@ -276,43 +156,107 @@ static void frame_note(struct recovery *r, const struct found *f, const struct w
 		wal_index_add(&r->w->index, &record, &place);
 		return;
 	}
+	if (frame->type == WAL_INVENTORY && r->w->applied != NULL) {
+		buf_reset(&r->inventory);
+		buf_add_slice(&r->inventory, frame->payload);
+		r->inventory_in = f;
+		r->inventory_at = at;
+	}
 	if (frame->type != WAL_START)
 		return;
 	for (size_t i = 0; i + WAL_START_ITEM <= frame->payload.len; i += WAL_START_ITEM)
 		require(r, le32_get(frame->payload.p + i), le64_get(frame->payload.p + i + 4));
 }
 
+/* Of a record with one wrong bit, only the head counts: prove() must find it unnecessary. */
+static bool pass_flipped(struct recovery *r, struct found *f, struct wal_scan *scan)
+{
+	uint32_t next = wal__align(scan->pos, scan->image.block), at;
+	struct wal_scan ahead = *scan;
+	enum wal_scan_result result;
+	struct wal_frame frame;
+
+	/* The SEAL behind a tail that a start has cut lies at the next block. */
+	if (!wal__record_unflip(&scan->image, r->data, scan->pos) &&
+	    !wal__record_unflip(&scan->image, r->data, next))
+		return false;
+	result = wal__scan_next(&ahead, &frame, &at);
+	if (result != WAL_SCAN_RECORD)
+		return result == WAL_SCAN_SEALED;
+	if (frame.type == 0 ||
+	    (frame.type == WAL_ENTRY && frame.slot == 0)) /* half of it is zeros */
+		return false;
+	wal__item_add(&f->flipped, &(struct wal_item){(enum wal_type)frame.type, frame.group,
+						      frame.ballot, frame.slot, 1});
+	*scan = ahead;
+	return true;
+}
+
+/* 0: the records of @f really end where @scan has stopped. */
+static int judge_end(const struct recovery *r, const struct found *f, const struct wal_scan *scan,
+		     enum wal_scan_result result)
+{
+	uint32_t bad = bad_page_from(r, scan->pos);
+
+	if (result == WAL_SCAN_SEALED)
+		return 0;
+	/* What looks like the end, or like a torn batch, may have been acknowledged. */
+	if (bad != 0 && (f->begun || !r->has_ended) &&
+	    (result == WAL_SCAN_DAMAGED || scan->torn || bad < scan->pos + WAL_RECORD_HEADER))
+		return unreadable(r, f, bad);
+	if (result == WAL_SCAN_DAMAGED)
+		return msg_set(r->m, ERR_CORRUPT,
+			       "log segment %08" PRIu32 ".wal is damaged at byte %" PRIu32
+			       " (a later batch is behind, at %" PRIu32 "); " WAL_ADVICE,
+			       f->segment->number, scan->pos, scan->later);
+	if (f->begun && f->header.generation < r->newest)
+		return wal__refusal(r, f->segment->number, "is not whole, and later ones follow");
+	return 0;
+}
+
+static int scan_records(struct recovery *r, struct found *f, struct wal_scan *scan,
+			enum wal_scan_result *result)
+{
+	for (;;) {
+		struct wal_frame frame;
+		uint32_t at;
+		int err;
+
+		while ((*result = wal__scan_next(scan, &frame, &at)) == WAL_SCAN_RECORD)
+			frame_note(r, f, &frame, at);
+		f->begun = f->begun || scan->batch != 0;
+		err = judge_end(r, f, scan, *result);
+		if (err == 0 || wal__tolerate(r, f->segment, err) != 0)
+			return err;
+		if (pass_flipped(r, f, scan))
+			continue;
+		(void)note_hole(r, f, scan->pos, err);
+		if (!wal__scan_skip(scan, f->header.generation < r->newest))
+			return 0;
+	}
+}
+
 static int scan_one(struct recovery *r, struct found *f, uint64_t expect)
 {
 	struct wal_image image;
 	struct wal_scan scan;
-	struct wal_frame frame;
 	enum wal_scan_result result;
-	uint32_t at;
 	int err = image_read(r, f, &image);
 
 	if (err != 0)
 		return err;
 	wal__scan_init(&scan, &image, expect);
-	while ((result = wal__scan_next(&scan, &frame, &at)) == WAL_SCAN_RECORD)
-		frame_note(r, f, &frame, at);
+	err = scan_records(r, f, &scan, &result);
+	if (err != 0)
+		return err;
 	r->batch_last = wal__max(r->batch_last, scan.batch);
-	f->begun = f->begun || scan.batch != 0;
-	f->cut = scan.pos;
+	f->segment->written = f->cut = scan.pos;
 	f->torn = scan.torn;
-	/* What looks like the end, or like a torn batch, may have been acknowledged. */
-	if (result != WAL_SCAN_SEALED && !r->has_ended && r->readable < image.size &&
-	    (result == WAL_SCAN_DAMAGED || scan.torn || r->readable < scan.pos + WAL_RECORD_HEADER))
-		return unreadable(r, f, r->readable);
 	r->has_ended |= f->begun && result == WAL_SCAN_CUT;
-	if (result == WAL_SCAN_DAMAGED)
-		return msg_set(r->m, ERR_CORRUPT,
-			       "log segment %08" PRIu32 ".wal is damaged at byte %" PRIu32
-			       " (a later batch is behind, at %" PRIu32 "); " WAL_ADVICE,
-			       f->segment->number, scan.pos, scan.later);
 	if (result != WAL_SCAN_SEALED)
 		return 0;
-	f->sealed = f->begun = true;
+	f->segment->has_seal = f->sealed = f->begun = true;
+	f->segment->written = scan.seal_end;
 	f->seal = scan.seal;
 	f->seal_batch = scan.seal_batch;
 	r->batch_last = wal__max(r->batch_last, scan.seal_batch);
@@ -376,29 +320,31 @@ static int check_unused(struct recovery *r, const struct found *f)
 	int err = r->w->device->ops->pread(f->segment->file, r->data, r->w->segment_size, 0, r->m);
 
 	if (err != 0)
-		return err == ERR_IO ? damaged(r, f->segment->number, "cannot be read") : err;
+		return err == ERR_IO ? wal__refusal(r, f->segment->number, "cannot be read") : err;
 	/* The first header may be torn; it fits one sector. */
 	if (!all_zero(r->data + WAL_HEADER_SLOT, r->w->segment_size - WAL_HEADER_SLOT))
-		return damaged(r, f->segment->number, "has lost its header");
+		return wal__refusal(r, f->segment->number, "has lost its header");
 	return 0;
 }
 
 static int check_complete(struct recovery *r)
 {
-	if (r->lost != 0)
-		return damaged(r, r->lost, "is missing");
+	if (r->lost > WAL_FILES_MAX || (r->lost != 0 && r->w->applied == NULL))
+		return wal__refusal(r, r->lost, "is missing");
+	for (uint32_t number = r->count + 1; number <= r->lost; number++)
+		(void)wal__note_lost_file(r, wal__segment_add(r->w),
+					  wal__refusal(r, number, "is missing"));
 	for (uint32_t i = 0; i < r->count; i++) {
 		struct found *f = &r->found[i];
-		int err;
+		int err = 0;
 
 		if (f->header.generation < f->required)
-			return damaged(r, f->segment->number,
-				       "has lost its newest header, or is older than the rest");
-		if (f->header.generation == 0) {
+			err = wal__refusal(r, f->segment->number,
+					   "has lost its newest header, or is older than the rest");
+		else if (f->header.generation == 0 && f->segment->file != NULL)
 			err = check_unused(r, f);
-			if (err != 0)
-				return err;
-		}
+		if (wal__note_lost_file(r, f->segment, err) != 0)
+			return err;
 	}
 	if (r->batch_last < r->synced_min)
 		return msg_set(r->m, ERR_CORRUPT,
@@ -417,35 +363,110 @@ static int find_tail(struct recovery *r, struct found **tail)
 
 		if (!f->begun)
 			continue;
-		if (*tail != NULL && !(*tail)->sealed)
-			return damaged(r, (*tail)->segment->number,
-				       "is not whole, and later ones follow");
+		if (*tail != NULL && !(*tail)->sealed &&
+		    note_hole(r, *tail, (*tail)->cut,
+			      wal__refusal(r, (*tail)->segment->number,
+					   "is not whole, and later ones follow")) != 0)
+			return ERR_CORRUPT;
 		*tail = f;
 	}
 	if (*tail != NULL && (*tail)->sealed)
-		return damaged(r, (*tail)->segment->number, "is the last, and must not be");
+		return wal__refusal(r, (*tail)->segment->number, "is the last, and must not be");
 	return 0;
+}
+
+/* A lost file may have lain anywhere but in a chain of SEALs, or behind a segment without a SEAL.
+ */
+static bool inventory_covers_holes(const struct recovery *r)
+{
+	const struct found *f = r->inventory_in;
+
+	if (f == NULL)
+		return !r->lacks_file && r->hole.generation == 0;
+	for (uint32_t i = 0; i < r->count; i++) {
+		if (seals_to(f, r->order[i]))
+			f = r->order[i];
+	}
+	if (r->lacks_file && (f->sealed || f->header.generation < f->required))
+		return false;
+	return is_behind_hole(r, r->inventory_in, r->inventory_at);
+}
+
+static int settle_all(struct recovery *r, bool entries, struct msg *why)
+{
+	int err = buf_ok(&r->inventory) ? 0 : ERR_NOMEM;
+
+	for (const struct found *f = r->found; err == 0 && f < r->found + r->count; f++) {
+		if (!buf_ok(&f->flipped))
+			return ERR_NOMEM;
+		err = wal__inventory_settle(r->w, buf_slice(&f->flipped), f->segment, entries, why);
+		if (err == 0 && f == r->inventory_in)
+			err = wal__inventory_settle(r->w, buf_slice(&r->inventory), f->segment,
+						    entries, why);
+	}
+	return err;
+}
+
+/* It also runs without visible damage: a start that died may have renewed the damaged file. */
+static int prove(struct recovery *r)
+{
+	struct msg why = {"out of memory"};
+	int err;
+
+	if (!inventory_covers_holes(r))
+		return msg_set(r->m, ERR_CORRUPT, "%s", r->damage.text);
+	err = settle_all(r, false, &why);
+	if (err == 0)
+		err = settle_all(r, true, &why);
+	if (err == ERR_CORRUPT)
+		return msg_set(r->m, err, "%s: %s", why.text, r->damage.text);
+	return err != 0 ? msg_set(r->m, err, "%s", why.text) : 0;
 }
 
 /* ---- second pass ---- */
 
+/* Restored promises and marks that count as live records of @f. Of each, only the last one lives.
+ */
+static uint64_t restored_in(const struct recovery *r, const struct found *f)
+{
+	const struct wal_index *x = &r->w->index;
+	struct slice left = buf_slice(&r->w->restored);
+	struct wal_item item;
+	uint64_t count = 0;
+
+	while (wal__item_take(&left, &item)) {
+		struct wal_record record = wal__item_record(&item);
+		bool is_last = item.type == WAL_MARK
+				       ? item.slot == wal_index_mark(x, item.group)
+				       : item.ballot == wal_index_promise(x, item.group);
+
+		count += is_last &&
+			 wal_index_is_live(x, &record,
+					   &(struct wal_place){.segment = f->segment->number});
+	}
+	return count;
+}
+
 static int replay_one(struct recovery *r, const struct found *f, wal_replay_fn *replay, void *ctx)
 {
 	struct wal_image image;
-	struct wal_scan scan;
 	struct wal_frame frame;
 	struct wal_record record;
 	struct wal_place place;
-	uint32_t at;
+	uint64_t left = f->segment->live_count - restored_in(r, f);
 	int err = image_read(r, f, &image);
 
 	if (err != 0)
 		return err;
-	wal__scan_init(&scan, &image, expected_batch(r, f));
-	while (wal__scan_next(&scan, &frame, &at) == WAL_SCAN_RECORD) {
+	for (uint32_t at = WAL_DATA_START, size; left > 0 && at < f->cut; at += size) {
+		size = WAL_RECORD_ALIGN; /* through padding and holes */
+		if (!wal__record_get(&image, at, &frame))
+			continue;
+		size = wal__record_size((uint32_t)frame.payload.len);
 		if (!to_record(&frame, f->segment->number, at, &record, &place) ||
 		    !wal_index_is_live(&r->w->index, &record, &place))
 			continue;
+		left--;
 		if ((frame.flags & WAL_FLAG_CELLS) != 0)
 			err = wal__cells_restore(r->w, &record);
 		if (err == 0)
@@ -454,11 +475,22 @@ static int replay_one(struct recovery *r, const struct found *f, wal_replay_fn *
 			return msg_set(r->m, err, "the log's replay was given up: %s",
 				       err_text(err));
 	}
-	return scan.pos == f->cut ? 0 : unreadable(r, f, scan.pos); /* the first pass read more */
+	return left == 0 ? 0 : unreadable(r, f, bad_page_from(r, 0)); /* the first pass read more */
 }
 
 static int replay_all(struct recovery *r, wal_replay_fn *replay, void *ctx)
 {
+	struct slice left = buf_slice(&r->w->restored);
+	struct wal_item item;
+
+	while (wal__item_take(&left, &item)) {
+		struct wal_record record = wal__item_record(&item);
+		int err = replay(ctx, &record);
+
+		if (err != 0)
+			return msg_set(r->m, err, "the log's replay was given up: %s",
+				       err_text(err));
+	}
 	for (uint32_t i = 0; i < r->count; i++) {
 		struct found *f = r->order[i];
 		int err = 0;
@@ -482,6 +514,8 @@ static void go_on_behind(struct recovery *r, const struct found *tail)
 		used = wal__max(used, f->header.used);
 		w->generation_last = wal__max(w->generation_last, f->header.generation);
 	}
+	if (r->lacks_file) /* nothing may tell of their last generations */
+		w->generation_last += w->segment_count;
 	w->number_found = r->batch_last;
 	w->number_first = r->count > 0 ? used + WAL_NUMBER_JUMP : 1;
 	w->number_next = w->number_first;
@@ -506,11 +540,13 @@ static void go_on_behind(struct recovery *r, const struct found *tail)
 static int recover(struct recovery *r, wal_replay_fn *replay, void *ctx)
 {
 	struct found *tail = NULL;
-	int err = files_open(r);
+	int err = wal__files_open(r);
 
 	if (err == 0 && r->count > 0) {
 		r->data = mem_try_alloc(r->w->segment_size);
 		err = r->data != NULL ? 0 : ERR_NOMEM;
+		for (uint32_t i = 0; err == 0 && r->w->applied != NULL && i < r->count; i++)
+			wal__peek_first_record(r, &r->found[i]);
 		qsort(r->order, r->count, sizeof(struct found *), by_generation);
 	}
 	if (err == 0)
@@ -519,6 +555,10 @@ static int recover(struct recovery *r, wal_replay_fn *replay, void *ctx)
 		err = check_complete(r);
 	if (err == 0)
 		err = find_tail(r, &tail);
+	if (err == ERR_CORRUPT && r->w->damage.found > 0) /* name the cause, not its effect */
+		*r->m = r->damage;
+	if (err == 0)
+		err = prove(r);
 	if (err == 0)
 		err = replay_all(r, replay, ctx);
 	if (err == 0)
@@ -528,11 +568,15 @@ static int recover(struct recovery *r, wal_replay_fn *replay, void *ctx)
 
 int wal__recover(struct wal *w, wal_replay_fn *replay, void *replay_ctx, struct msg *m)
 {
-	struct recovery r = {.w = w, .m = m};
+	struct msg why = {""};
+	struct recovery r = {.w = w, .m = &why, .damage = {WAL_ADVICE}};
 	int err = recover(&r, replay, replay_ctx);
 
+	for (uint32_t i = 0; i < r.count; i++)
+		buf_release(&r.found[i].flipped);
+	buf_release(&r.inventory);
 	mem_free(r.found);
 	mem_free(r.order);
 	mem_free(r.data);
-	return err;
+	return err != 0 ? msg_set(m, err, "%s", why.text) : 0;
 }

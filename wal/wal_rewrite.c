@@ -2,10 +2,11 @@
  *
  *   IDLE --(a segment of few live bytes, while most of the log is dead; near the limit of the log's
  *           size one of not too many will do)--> RUNNING
- *   RUNNING --(the helper has read its live records)--> DONE | FAILED
+ *   RUNNING --(the helper has read its live records)--> DONE
  *   DONE --(its live records are appended; free once they are on disk)--> IDLE
  *   DONE --(there is no room for them any more)--> IDLE
- *   FAILED --(the segment is left alone)--> IDLE
+ *
+ * A damaged segment goes first, however many live bytes it has.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -61,6 +62,9 @@ static struct wal_segment *victim_find(struct wal *w)
 
 		if (s->role != WAL_SEALED || s->live_count == 0)
 			continue;
+		if (s->health == WAL_DAMAGED && !s->unreadable && wal__on_disk(w, s) &&
+		    has_room_for(w, s))
+			return s;
 		sealed++;
 		live += s->live_bytes;
 		if (!s->unreadable && wal__on_disk(w, s) &&
@@ -103,7 +107,7 @@ void wal__rewrite_at_start(struct wal *w)
 {
 	uint64_t size_max = w->size_max, moved = 0;
 
-	if (w->segment_count <= SEALED_MIN)
+	if (w->segment_count <= SEALED_MIN || w->victim != NULL)
 		return;
 	w->size_max = wal_size(w);
 	for (uint32_t i = 0; i < SEALED_MIN && moved <= w->segment_size / LIVE_SHARE; i++) {
@@ -129,19 +133,23 @@ void wal__rewrite_load(struct wal *w, struct wal_segment *s)
 	struct wal_move *move = w->move;
 	uint8_t *to = move->records;
 	struct msg m = {{0}};
-	int err = 0;
+	uint32_t failures = 0;
 
 	qsort(move->places, move->count, sizeof(*move->places), by_offset);
-	for (size_t i = 0; i < move->count && err == 0; i++) {
+	for (size_t i = 0; i < move->count; i++) {
 		uint32_t size = wal__record_size(move->places[i].length);
 
-		err = w->device->ops->pread(s->file, to, size, move->places[i].offset, &m);
+		if (failures > WAL_BAD_READS_MAX ||
+		    w->device->ops->pread(s->file, to, size, move->places[i].offset, &m) != 0) {
+			memset(to, 0, size);
+			failures++;
+		}
 		to += size;
 	}
-	if (err != 0)
+	if (failures > 0)
 		log_error("log segment %08" PRIu32 ".wal cannot be read: %s", s->number, m.text);
 	wal__lock(w);
-	w->load = err == 0 ? WAL_LOAD_DONE : WAL_LOAD_FAILED;
+	w->load = WAL_LOAD_DONE;
 	wal__unlock(w);
 }
 
@@ -158,7 +166,7 @@ static void append_if_live(struct wal *w, const struct wal_frame *f, const struc
 		wal__append_stored(w, &r);
 }
 
-/* A damaged record stays where it is, and keeps the segment. */
+/* A damaged record stays where it is. */
 static void rewrite(struct wal *w, struct wal_segment *s)
 {
 	struct wal_image image = {
@@ -193,9 +201,11 @@ void wal__rewrite_tend(struct wal *w)
 		return;
 	CHECK(s != NULL);
 	fits = has_room_for(w, s); /* still */
-	if (load == WAL_LOAD_DONE && fits)
+	if (fits)
 		rewrite(w, s);
-	if (s->live_count > 0 && (fits || load == WAL_LOAD_FAILED)) {
+	if (fits && s->live_count > 0 && w->applied != NULL)
+		wal__heal_unreadable(w, s);
+	if (fits && s->live_count > 0) {
 		s->unreadable = true;
 		log_error("log segment %08" PRIu32 ".wal: live records cannot be read", s->number);
 	}

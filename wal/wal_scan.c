@@ -24,6 +24,7 @@ static bool seal_at(struct wal_scan *s, uint32_t at, uint32_t end, uint64_t abov
 	    seal.end != end)
 		return false;
 	s->seal = seal;
+	s->seal_end = at + wal__record_size(WAL_SEAL_PAYLOAD);
 	s->seal_batch = f.batch;
 	return true;
 }
@@ -110,4 +111,29 @@ enum wal_scan_result wal__scan_next(struct wal_scan *s, struct wal_frame *out, u
 	if (!s->inside)
 		s->pos = block_up(s, s->pos);
 	return WAL_SCAN_RECORD;
+}
+
+static bool find_behind(struct wal_scan *s, uint64_t batch_min, struct wal_frame *out)
+{
+	s->pos += WAL_RECORD_ALIGN;
+	if (!search(s, batch_min))
+		return false;
+	s->pos = s->later;
+	return wal__record_get(&s->image, s->pos, out);
+}
+
+bool wal__scan_skip(struct wal_scan *s, bool only_synced)
+{
+	struct wal_scan next = *s, witness;
+	struct wal_frame f, later;
+
+	if (!find_behind(&next, s->batch, &f))
+		return false;
+	witness = next;
+	if (only_synced && (!find_behind(&witness, f.batch + 1, &later) || later.type == WAL_SEAL))
+		return false;
+	s->pos = next.pos;
+	s->expect = f.batch;
+	s->inside = s->torn = false;
+	return true;
 }

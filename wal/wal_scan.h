@@ -20,6 +20,7 @@ struct wal_scan {
 	bool inside;	 /* more records of `batch` must follow */
 	struct wal_seal seal;
 	uint64_t seal_batch;
+	uint32_t seal_end; /* behind the SEAL itself */
 	uint32_t later;
 	bool torn; /* CUT: something of the batch that was cut is there */
 };
@@ -29,5 +30,10 @@ void wal__scan_init(struct wal_scan *s, const struct wal_image *image, uint64_t 
 
 /* RECORD: @out and @at are set, @out->payload points into the image. Others: the end. */
 enum wal_scan_result wal__scan_next(struct wal_scan *s, struct wal_frame *out, uint32_t *at);
+
+/* Goes on at the first sound record behind a bad one. False: there is none. With @only_synced, a
+ * later batch must follow that record, which might otherwise remain from a tail that a start has
+ * cut. */
+bool wal__scan_skip(struct wal_scan *s, bool only_synced);
 
 #endif

@@ -71,7 +71,7 @@ bool wal__on_disk(const struct wal *w, const struct wal_segment *s)
 static bool is_free(const struct wal *w, const struct wal_segment *s)
 {
 	return s->role == WAL_SEALED && s->live_count == 0 && s != w->victim && s->file != NULL &&
-	       wal__on_disk(w, s);
+	       s->health == WAL_SOUND && wal__on_disk(w, s);
 }
 
 static struct wal_segment *free_find(const struct wal *w)
@@ -89,7 +89,8 @@ static struct wal_segment *file_next(struct wal *w)
 	for (uint32_t i = 0; i < w->segment_count; i++) {
 		struct wal_segment *s = w->segments[i];
 
-		if (s->role == WAL_SEALED && s->file == NULL && !s->queued && wal__on_disk(w, s))
+		if (s->role == WAL_SEALED && s->file == NULL && !s->queued &&
+		    s->health == WAL_SOUND && wal__on_disk(w, s))
 			return s;
 	}
 	return wal__segment_add(w);
@@ -139,6 +140,19 @@ uint32_t wal_segment_size(const struct wal *w)
 	return w->segment_size;
 }
 
+void wal__next_generation(struct wal *w, struct wal_segment *s)
+{
+	CHECK(!s->queued);
+	s->generation = ++w->generation_last;
+	s->salt = (uint32_t)w->device->ops->random(w->device);
+	s->block = w->device->block;
+	s->free_after = 0;
+	s->written = 0;
+	s->has_seal = false;
+	s->failed = false;
+	s->unreadable = false;
+}
+
 struct wal_segment *wal__space_pick(struct wal *w, bool beyond_limits)
 {
 	struct wal_segment *s = free_find(w);
@@ -147,14 +161,8 @@ struct wal_segment *wal__space_pick(struct wal *w, bool beyond_limits)
 		return NULL;
 	if (s == NULL)
 		s = file_next(w);
-	CHECK(!s->queued);
-	s->generation = ++w->generation_last;
-	s->salt = (uint32_t)w->device->ops->random(w->device);
-	s->block = w->device->block;
+	wal__next_generation(w, s);
 	s->role = WAL_SPARE;
-	s->free_after = 0;
-	s->failed = false;
-	s->unreadable = false;
 	return s;
 }
 

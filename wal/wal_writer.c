@@ -41,6 +41,8 @@ static uint64_t unit_finish(const struct wal_fill *f, const struct wal_unit *u)
 static void stats_add(struct wal *w, const struct wal_unit *u, uint64_t records, uint64_t ns)
 {
 	wal__lock(w);
+	u->segment->written = u->offset + u->len;
+	u->segment->has_seal = u->next != NULL;
 	w->stats.batches++;
 	w->stats.syncs++;
 	w->stats.records += records;

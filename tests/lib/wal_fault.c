@@ -20,6 +20,7 @@ struct disk_file {
 	int sound_reads;
 	char name[WAL_DEVICE_NAME_MAX];
 	uint64_t size;
+	uint64_t lacking; /* bytes at its end that are cut off */
 	uint8_t *bytes;
 };
 
@@ -119,7 +120,7 @@ static int fault_list(struct wal_device *d, wal_device_each *each, void *ctx, st
 
 	(void)m;
 	for (uint32_t i = f->count; i > 0; i--)
-		each(ctx, f->files[i - 1]->name, f->files[i - 1]->size);
+		each(ctx, f->files[i - 1]->name, f->files[i - 1]->size - f->files[i - 1]->lacking);
 	return 0;
 }
 
@@ -198,7 +199,7 @@ static int fault_pread(struct wal_file *file, void *p, size_t len, uint64_t offs
 	d = disk_find(f, container_of(file, struct open_file, file)->name);
 	if (d == NULL && f->dead)
 		memset(p, 0, len);
-	else if (d == NULL || offset + len > d->size)
+	else if (d == NULL || offset + len > d->size - d->lacking)
 		err = msg_set(m, ERR_IO, "read beyond the end");
 	else if (offset < d->bad_end && d->bad_end <= offset + len && d->sound_reads-- <= 0)
 		err = msg_set(m, ERR_IO, "a bad sector");
@@ -226,6 +227,8 @@ static int write_locked(struct wal_fault *f, struct disk_file *d, const uint8_t 
 			return 0;
 	}
 	memcpy(d->bytes + offset, p, len);
+	if (offset + len > d->size - d->lacking)
+		d->lacking = d->size - offset - len;
 	return 0;
 }
 
@@ -340,6 +343,7 @@ struct wal_fault *wal_fault_clone(const struct wal_fault *f, uint64_t seed)
 		struct disk_file *d = disk_add(c, f->files[i]->name, f->files[i]->size);
 
 		memcpy(d->bytes, f->files[i]->bytes, d->size);
+		d->lacking = f->files[i]->lacking;
 	}
 	return c;
 }
@@ -470,6 +474,12 @@ void wal_fault_bad_sector(struct wal_fault *f, uint32_t i, uint64_t at, unsigned
 {
 	f->files[i]->bad_end = at + 1;
 	f->files[i]->sound_reads = (int)sound;
+}
+
+void wal_fault_shorten(struct wal_fault *f, uint32_t i, uint64_t size)
+{
+	f->files[i]->lacking = f->files[i]->size - size;
+	memset(f->files[i]->bytes + size, 0, f->files[i]->lacking);
 }
 
 void wal_fault_lose(struct wal_fault *f, uint32_t i)

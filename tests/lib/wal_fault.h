@@ -40,6 +40,7 @@ uint32_t wal_fault_count(const struct wal_fault *f);
 const char *wal_fault_name(const struct wal_fault *f, uint32_t i);
 uint8_t *wal_fault_bytes(struct wal_fault *f, uint32_t i, uint64_t *size); /* the disk itself */
 void wal_fault_lose(struct wal_fault *f, uint32_t i);		  /* the file disappears */
+void wal_fault_shorten(struct wal_fault *f, uint32_t i, uint64_t size); /* writes extend it again */
 /* After @sound more reads of this byte, all reads of it return ERR_IO. */
 void wal_fault_bad_sector(struct wal_fault *f, uint32_t i, uint64_t at, unsigned sound);
 

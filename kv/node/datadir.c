@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/failpoint.h"
 #include "base/mem.h"
+#include "kv/node/datadir_copy.h"
 #include "kv/node/datadir_identity.h"
 
 #define MAGIC	  "paxfs\0\0\1"
@@ -175,7 +176,8 @@ int datadir_write_secret(const struct datadir *d, const char *name, struct slice
 	return err;
 }
 
-int datadir_write(const struct datadir *d, const char *name, struct slice payload, struct msg *m)
+int datadir__write_one(const struct datadir *d, const char *name, struct slice payload,
+		       struct msg *m)
 {
 	struct buf all = BUF_INIT;
 	int err;
@@ -224,11 +226,16 @@ static bool is_dot(const char *name)
 	return strcmp(name, ".") == 0 || strcmp(name, "..") == 0;
 }
 
+bool datadir_outlasts_node(const char *name)
+{
+	return is_dot(name) || strcmp(name, "LOCK") == 0 || strcmp(name, "lost+found") == 0 ||
+	       strcmp(name, DATADIR_REPLACED) == 0 || strcmp(name, DATADIR_REJOIN) == 0;
+}
+
 /* What a creation that was cut short may have left, and what a fresh volume has. */
 static bool is_harmless(const char *name)
 {
-	return is_dot(name) || strcmp(name, "LOCK") == 0 || strcmp(name, "node.tmp") == 0 ||
-	       strcmp(name, "lost+found") == 0;
+	return datadir_outlasts_node(name) || strcmp(name, "node.tmp") == 0;
 }
 
 bool datadir_has(const struct datadir *d, const char *name)
@@ -327,7 +334,9 @@ static int check_own(const struct datadir *d, struct msg *m)
 	struct msg why;
 	int err = check_empty(d, &why);
 
-	return err && faccessat(d->fd, "node", F_OK, 0) != 0 ? msg_set(m, err, "%s", why.text) : 0;
+	if (!err || faccessat(d->fd, "node", F_OK, 0) == 0 || datadir_has(d, "node" DATADIR_COPY))
+		return 0;
+	return msg_set(m, err, "%s", why.text);
 }
 
 int datadir_open(const char *path, uint32_t node, uint64_t birth, uint64_t wall_ns,
@@ -345,6 +354,8 @@ int datadir_open(const char *path, uint32_t node, uint64_t birth, uint64_t wall_
 		err = sys_error(m, "open", path);
 	else if ((err = check_own(&d, m)) == 0)
 		err = lock(&d, m);
+	if (!err)
+		err = datadir__mend_at_start(&d, m);
 	if (!err && fstatat(d.fd, "node", &st, 0) == 0)
 		err = datadir__identity_read(&d, node, m);
 	else if (!err && (err = check_empty(&d, m)) == 0)
@@ -375,8 +386,7 @@ static int remove_one(const char *path, const struct stat *st, int type, struct 
 
 static bool stays(const char *name)
 {
-	return is_dot(name) || strcmp(name, "LOCK") == 0 || strcmp(name, "lost+found") == 0 ||
-	       strcmp(name, "node") == 0;
+	return datadir_outlasts_node(name) || strcmp(name, "node") == 0;
 }
 
 /* It was empty before (check_empty): all of it is of the start that failed. The file that claims it

@@ -14,6 +14,11 @@
 #define DATADIR_FILE_SIZE_MAX (16u * 1024u * 1024u) /* of a small file */
 #define DATADIR_NODE_LATER    UINT32_MAX /* for datadir_open: as 0, but a new one gets its id later */
 
+#define DATADIR_COPY ".copy" /* behind the name of a small file */
+#define DATADIR_REPLACED                                                                           \
+	"replaced"		/* a directory with all files of the node that was here before */
+#define DATADIR_REJOIN "rejoin" /* the addresses at which its successor joins */
+
 struct datadir {
 	char *path;	     /* owned */
 	int fd, lock_fd;
@@ -38,7 +43,7 @@ void datadir_close(struct datadir *d); /* unlocks; takes one that was never open
 
 /* ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO, ERR_NOMEM. */
 int datadir_read(const struct datadir *d, const char *name, struct buf *out, struct msg *m);
-/* Temporary file, fsync, rename, fsync of the directory. Any thread. */
+/* Temporary file, fsync, rename, fsync of the directory; then the same for its copy. Any thread. */
 int datadir_write(const struct datadir *d, const char *name, struct slice payload, struct msg *m);
 
 /* The same for a file without the head, whose bytes get copied nowhere. *len is the room in @out, and
@@ -47,6 +52,14 @@ int datadir_read_secret(const struct datadir *d, const char *name, char *out, si
 			struct msg *m);
 int datadir_write_secret(const struct datadir *d, const char *name, struct slice bytes, struct msg *m);
 
+struct datadir_mended { /* files */
+	uint32_t rewritten, damaged;
+};
+/* Reads the small files and their copies from the disk, and writes a damaged one anew from the
+ * other. Logs each. Any thread. */
+struct datadir_mended datadir_mend(const struct datadir *d);
+
+bool datadir_outlasts_node(const char *name); /* this entry of the directory belongs to no node */
 bool datadir_has(const struct datadir *d, const char *name); /* a non-empty file or directory */
 char *datadir_path(const struct datadir *d, const char *name); /* the caller frees it */
 

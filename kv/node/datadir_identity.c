@@ -6,9 +6,14 @@
 
 int datadir__identity_read(struct datadir *d, uint32_t node, struct msg *m)
 {
+	return datadir__identity_read_file(d, "node", node, m);
+}
+
+int datadir__identity_read_file(struct datadir *d, const char *name, uint32_t node, struct msg *m)
+{
 	struct buf b = BUF_INIT;
 	struct dec dec;
-	int err = datadir_read(d, "node", &b, m);
+	int err = datadir_read(d, name, &b, m);
 
 	if (!err) {
 		dec_init(&dec, buf_slice(&b));

@@ -7,6 +7,7 @@
 
 /* Fills @d from the file; ERR_IDENTITY if it is not that of @node (0: of any), ERR_CORRUPT. */
 int datadir__identity_read(struct datadir *d, uint32_t node, struct msg *m);
+int datadir__identity_read_file(struct datadir *d, const char *name, uint32_t node, struct msg *m);
 
 /* Makes an empty directory that of @node; ERR_INVAL if that is 0. */
 int datadir__identity_write(struct datadir *d, uint32_t node, uint64_t birth, uint64_t wall_ns,

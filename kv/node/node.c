@@ -11,6 +11,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/node/status/node_calls.h"
+#include "kv/node/node_file_check.h"
 #include "kv/node/node_internal.h"
 #include "wal/wal_device.h"
 
@@ -166,6 +167,13 @@ static int replay(void *ctx, const struct wal_record *rec)
 	return err ? err : kv_replica_restore(g->replica, rec);
 }
 
+static uint64_t applied_on_disk(void *ctx, uint32_t group)
+{
+	const struct kv_node *n = ctx;
+
+	return group < n->group_count ? engine_durable(engine_of(n->list[group])) : 0;
+}
+
 static int make_subdir(struct kv_node *n, const char *name, char **path, struct msg *m)
 {
 	*path = datadir_path(&n->dir, name);
@@ -182,6 +190,7 @@ static int open_log(struct kv_node *n, struct msg *m)
 				.size_max = n->cfg.log_bytes,
 				.no_space = kv__space_for_log,
 				.on_synced = on_synced_thread,
+				.applied = applied_on_disk,
 				.ctx = n};
 	char *path;
 	int err = make_subdir(n, "log", &path, m);
@@ -194,7 +203,7 @@ static int open_log(struct kv_node *n, struct msg *m)
 		if (err == ERR_AMNESIA)
 			msg_set(m, err,
 				"it has groups that the membership record lacks: restore the whole "
-				"directory, or empty it and start a new node with --join");
+				"directory if you can");
 		if (err)
 			msg_wrap(m, err, "%s", path);
 	}
@@ -209,9 +218,7 @@ static int open_identity(struct kv_node *n, struct msg *m)
 	int err = datadir_read(&n->dir, "cluster", &b, m);
 
 	if (err == ERR_NOT_FOUND && datadir_has(&n->dir, "peers"))
-		err = msg_set(m, ERR_AMNESIA,
-			      "%s/cluster is missing: restore it, or empty the directory and start a "
-			      "new node with --join",
+		err = msg_set(m, ERR_AMNESIA, "%s/cluster is missing: restore it if you can",
 			      n->dir.path);
 	else if (err == ERR_NOT_FOUND)
 		err = 0;
@@ -226,27 +233,23 @@ static int open_identity(struct kv_node *n, struct msg *m)
 	if (!err && n->has_layout && !datadir_has(&n->dir, "log"))
 		err = msg_set(m, ERR_AMNESIA,
 			      "%s/log is missing, and without it the node must not vote: restore "
-			      "it, or empty the directory and start a new node with --join",
+			      "it if you can",
 			      n->dir.path);
 	return err;
 }
 
-static void advise_on_damage(const struct kv_node *n, struct msg *m)
+static void advise_on_damage(const struct kv_node *n, bool knows_members, struct msg *m)
 {
 	const struct kv_roster *r = &n->roster;
 
-	for (uint32_t i = 0; i < r->group_count; i++) {
+	for (uint32_t i = 0; knows_members && i < r->group_count; i++) {
 		if (kv__is_only_copy(n, i)) {
 			msg_add(m, "; it has the only copy of group %u: restore a backup of %s", i,
 				n->dir.path);
 			return;
 		}
 	}
-	msg_add(m, KV_ADVICE_REPLACE "move its directory away, and start it at the same address, with "
-		   "--join and without --id%s",
-		r->access.door == KV_DOOR_CLOSED
-			? ", and with a --token-file from `paxfs access grant node NAME`"
-			: "");
+	msg_add(m, KV_ADVICE_REPLACE "join with an empty directory");
 }
 
 static int recover(struct kv_node *n, struct msg *m)
@@ -263,8 +266,6 @@ static int recover(struct kv_node *n, struct msg *m)
 		err = kv__roster_load_meta(n, m);
 	if (!err)
 		err = open_log(n, m);
-	if (err == ERR_CORRUPT && n->has_layout)
-		advise_on_damage(n, m);
 	if (!err && n->has_layout)
 		err = kv__installed_load(n, m);
 	if (!err)
@@ -392,6 +393,8 @@ int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_no
 	for (n = node_new(cfg, l); (err = open_all(n, m)) != 0; n = node_new(cfg, l)) {
 		bool waits = err == ERR_NOSPACE && n->has_layout; /* a new node tells its user */
 
+		if (err == ERR_CORRUPT || err == ERR_AMNESIA)
+			advise_on_damage(n, n->list || err == ERR_AMNESIA, m);
 		n->dir.abandoned = true;
 		n->stopping = true;
 		kv_node_free(n);
@@ -404,6 +407,7 @@ int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_no
 	kv__flush_begin(n);
 	kv__space_begin(n);
 	kv__clock_begin(n);
+	kv__file_check_new(n);
 	if (n->cfg.id)
 		log_info("node %u listens on %s, data in %s%s", n->cfg.id, n->address, n->dir.path,
 			 n->has_layout ? "" : ", not initialised");

@@ -7,6 +7,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "kv/node/node_file_check.h"
 #include "kv/node/node_internal.h"
 
 #define LOOK_NS (1 * NS_PER_S)	   /* while anything is unflushed */
@@ -95,6 +96,9 @@ static void tell_durable(struct kv_node *n)
 		kv_replica_durable(g->replica, last_to_cut(g, &unclaimed), &t);
 		kv__touch(g);
 	}
+	wal_flushed(n->wal);
+	n->appended = true; /* the submit adds an inventory */
+	kv__file_check_soon(n);
 }
 
 static void answer_waits(struct kv_node *n)

@@ -4,6 +4,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/node/status/node_calls.h"
+#include "kv/node/node_file_check.h"
 #include "kv/node/node_internal.h"
 
 /* ---- answers ---- */
@@ -339,7 +340,8 @@ static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 		on_vitals(n, c, body);
 		break;
 	case KV_SCRUB:
-		kv__scrub_request(n, c, body);
+		if (!kv__file_check_request(n, c, body))
+			kv__scrub_request(n, c, body);
 		break;
 	case KV_FLUSH:
 		kv__flush_request(n, c);

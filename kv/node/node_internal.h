@@ -139,6 +139,7 @@ struct kv_node {
 	struct node_repair repair;
 	struct node_rescue rescue;
 	struct node_scrub scrub;
+	struct node_file_check *file_check; /* NULL unless it is online */
 	struct node_peers peers;
 	struct node_gate gate;
 	struct node_sessions sessions;

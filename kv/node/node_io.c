@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "kv/node/status/node_calls.h"
+#include "kv/node/node_file_check.h"
 #include "kv/node/node_internal.h"
 #include "net/offload.h"
 
@@ -48,9 +49,12 @@ static int io_log_read(void *ctx, uint32_t group, uint64_t slot, uint64_t *ballo
 	struct kv_node *n = ctx;
 	int err = wal_read(n->wal, group, slot, ballot, payload);
 
+	if (err == ERR_CORRUPT) /* the log heals, so the replica goes on */
+		err = ERR_IO;
 	if (err == ERR_IO) { /* the core cuts that entry off after a flush */
 		n->list[group]->unreadable = slot;
 		kv__flush_make_room(n);
+		kv__file_check_soon(n);
 	}
 	return err;
 }

@@ -4,6 +4,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/node/status/node_calls.h"
+#include "kv/node/node_file_check.h"
 #include "kv/node/node_internal.h"
 #include "wal/wal_device.h"
 
@@ -72,6 +73,7 @@ static void close_all(struct kv_node *n)
 	kv__status_free(n);
 	kv__source_free(n);
 	kv__scrub_free(n);
+	kv__file_check_free(n);
 	write_peers(n);
 	kv__peers_free(n);
 	kv__groups_free(n);

@@ -14,6 +14,8 @@ void vitals_sample(struct vitals *v)
 	if (second == v->second)
 		return;
 	now = (struct vitals_second){kv_node_vitals(v->node).tallies, v->paused_ns};
+	if (v->second == 0) /* damage that the start has found is news, too */
+		now.tallies.damages = 0;
 	for (uint64_t ago = 0; ago < RING && ago < second - v->second; ago++)
 		v->ring[(second - ago) % RING] = now;
 	v->second = second;

@@ -164,6 +164,8 @@ static void a_lost_cluster_file(void)
 	CHECK_INT_EQ(kvf_stop(&f, 2), 0);
 	snprintf(path, sizeof(path), "%s/cluster", f.nodes[2].dir);
 	CHECK_INT_EQ(unlink(path), 0);
+	snprintf(path, sizeof(path), "%s/cluster.copy", f.nodes[2].dir);
+	CHECK_INT_EQ(unlink(path), 0);
 	CHECK_ERR(kvf_start(&f, 2), ERR_AMNESIA);
 	CHECK_CONTAINS(f.error.text, "cluster");
 }
@@ -175,6 +177,8 @@ static void a_damaged_cluster_file(void)
 
 	kvf_run(&f, begin_story);
 	kvf_kill(&f, 2);
+	snprintf(path, sizeof(path), "%s/cluster.copy", f.nodes[2].dir);
+	CHECK_INT_EQ(unlink(path), 0);
 	snprintf(path, sizeof(path), "%s/cluster", f.nodes[2].dir);
 	fd = open(path, O_WRONLY);
 	CHECK_INT_EQ(pwrite(fd, "XX", 2, 30), 2);

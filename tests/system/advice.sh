@@ -6,12 +6,7 @@ PATH=$(dirname "$PAXFS"):$PATH
 cd "$T" || exit 1
 
 listed_steps() { grep -E '^ +(mv|[^ ]*paxfs) ' "$T/said"; }
-damage_log() { # damage_log NODE: in the first records, which later ones follow
-	local segment
-	for segment in "$T/data/n$1"/log/*.wal; do
-		head -c 512 /dev/urandom | dd of="$segment" bs=512 seek=16 conv=notrunc status=none
-	done
-}
+damage_log() { truncate -s 8K "$T/data/n$1"/log/*.wal; } # damage_log NODE: beyond healing
 
 test_start() {
 	store_up 3 1
@@ -66,7 +61,7 @@ test_damaged_log_in_a_local_store() {
 	damage_log 2
 	exits 1 'add a node, or start node 2 if its data is intact' px nodes
 	px local down --data data
-	exits 1 'node 2: .* is damaged .* replace it:' px local up --data data
+	exits 1 'node 2: .* cut short.* replace it:' px local up --data data
 	listed_steps >steps
 	timeout 120 bash -e steps
 	endpoints
@@ -80,11 +75,9 @@ test_damaged_log_in_a_closed_store() {
 	px put f kept
 	node_kill 3
 	damage_log 3
-	exits 1 'is damaged .* move its directory away, .* same address, with --join and without --id' \
-		px node --data data/n3 --listen "$(at 3)"
-	mv data/n3 data/n3.damaged
-	follow 'paxfs access grant' s/NAME/new/ >token
-	serve 3 --join "$EP" --token-file token
+	exits 1 'cut short.* replace it' px node --data data/n3 --listen "$(at 3)"
+	follow touch
+	serve 3
 	soon all_on 1,2,4
 }
 test_steps_after_a_rescue() {

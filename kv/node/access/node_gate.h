@@ -19,6 +19,7 @@
 #define KV_INFORMED_NS	    (KV_POLL_NS * 3 / 2) /* after a poll of the controller */
 #define KV_HELD_BYTES_MAX   (64u * 1024u)     /* of a connection's frames meanwhile */
 
+struct datadir_mended;
 struct kv_caller;
 struct kv_node;
 struct node_conn;
@@ -57,6 +58,7 @@ int kv__keys_enrol(struct kv_node *n, const uint8_t secret[NET_KEY_SIZE],
 		   const struct net_secret *former, const struct net_public *creator, struct msg *m);
 /* Stores a copy of @keys, and shows them on new connections. */
 int kv__keys_replace(struct kv_node *n, const struct kv_keyfile *keys, struct msg *m);
+void kv__keys_mend(struct kv_node *n, struct datadir_mended *sum); /* the file, from memory */
 void kv__keys_take_stance(struct kv_node *n);
 bool kv__keys_mark(struct kv_node *n); /* false: a closed node cannot mark its directory */
 void kv__keys_free(struct kv_node *n);

@@ -75,6 +75,32 @@ static int write_keys(struct kv_node *n, const struct kv_keyfile *keys, struct m
 	return err;
 }
 
+/* The file has no checksum, and no copy in which a retired key could survive. */
+void kv__keys_mend(struct kv_node *n, struct datadir_mended *sum)
+{
+	char is[KV_KEYFILE_SIZE], wanted[KV_KEYFILE_SIZE];
+	size_t len = sizeof(is);
+	struct msg m;
+	bool is_sound;
+	int err;
+
+	if (!n->gate.keys.key || n->gate.token.secret) /* only the enrolment stores that key */
+		return;
+	err = datadir_read_secret(&n->dir, KEY, is, &len, &m);
+	is_sound = !err && slice_eq(slice_of(is, len),
+				    slice_of(wanted, kv_keyfile_format(&n->gate.keys, wanted)));
+	explicit_bzero(is, sizeof(is));
+	explicit_bzero(wanted, sizeof(wanted));
+	if (is_sound || err == ERR_PERM || err == ERR_ACCESS)
+		return;
+	err = write_keys(n, &n->gate.keys, &m);
+	log_warn("%s/" KEY " is damaged or missing, and %s written anew: check this node's disk",
+		 n->dir.path, err ? "cannot be" : "is");
+	metric_note_damage(DAMAGE_LOG);
+	sum->rewritten += !err;
+	sum->damaged += err != 0;
+}
+
 static void make_badge(struct kv_node *n)
 {
 	struct node_gate *g = &n->gate;

@@ -161,6 +161,13 @@ int datadir_write_secret(const struct datadir *d, const char *name, struct slice
 	return datadir_write(d, name, bytes, m);
 }
 
+/* Small files never rot here. */
+struct datadir_mended datadir_mend(const struct datadir *d)
+{
+	(void)d;
+	return (struct datadir_mended){0};
+}
+
 bool datadir_has(const struct datadir *d, const char *name)
 {
 	struct sim_disk *disk = disk_of(d);

@@ -8,6 +8,7 @@
 #include "kv/wire.h"
 #include "tools/ask/asking.h"
 #include "tools/cli/steering.h"
+#include "tools/commands/cluster/scrub_files.h"
 #include "tools/commands/cluster/scrub_tallies.h"
 #include "tools/commands/commands.h"
 #include "tools/output/status_text.h"
@@ -17,6 +18,7 @@ static const char help[] =
 	"usage: paxfs scrub [--wait | --status | --recount [--yes]]\n\n"
 	"Reads all copies of all data from the disks, and compares them. The store repairs\n"
 	"a damaged copy from the sound ones. It also scrubs by itself, once a week.\n"
+	"Each node also checks its log and small files, and writes damaged ones anew.\n"
 	"If a scrub is running already, this command starts no other.\n\n";
 static const char epilog[] =
 	"With --wait or --status, the exit status is 1 if a copy is still damaged, or was\n"
@@ -147,6 +149,7 @@ struct sums {
 	uint32_t repaired, damaged, missed; /* copies */
 	uint32_t suspects;		    /* damaged in the last scrub, and not judged again */
 	uint32_t only_copies, outvoted;	    /* of the damaged ones */
+	struct scrub_files files;
 };
 
 static const char *time_text(uint64_t wall_ns, char out[32])
@@ -256,9 +259,12 @@ static void sum_up(const struct steering *s, const struct sums *sum, struct msg 
 	msg_add(m, "%s checked in %u groups", size, x->count - sum->never);
 	if (sum->running)
 		msg_add(m, ", of which %u still run%s", sum->running, sum->running == 1 ? "s" : "");
-	if (sum->repaired + sum->damaged + sum->suspects == 0)
+	if (sum->repaired + sum->damaged + sum->suspects == 0 &&
+	    sum->files.rewritten + sum->files.damaged == 0)
 		msg_add(m, "; no damage found");
 	add_copies(m, sum->repaired, "damaged copy is repaired", "damaged copies are repaired");
+	add_copies(m, sum->files.rewritten, "file is written anew", "files are written anew");
+	add_copies(m, sum->files.damaged, "file is still damaged", "files are still damaged");
 	add_copies(m, sum->missed, "copy was not checked", "copies were not checked");
 	add_copies(m, sum->damaged, "copy is still damaged", "copies are still damaged");
 	add_copies(m, sum->suspects, "copy was left damaged by the last scrub",
@@ -277,6 +283,7 @@ static int tell(struct steering *s)
 {
 	struct sums sum = {0};
 	json_t *groups = list_groups(s, &sum), *findings = list_findings(s, &sum);
+	json_t *files = s->waits || s->looks ? scrub_files_list(s, &sum.files) : json_array();
 	json_t *tallies = s->looks ? scrub_tallies(s) : NULL;
 	bool judges = s->waits || s->looks;
 	struct msg m = {""};
@@ -290,12 +297,15 @@ static int tell(struct steering *s)
 	else
 		msg_add(&m, "the scrub has begun; `paxfs scrub --status` shows how far it is");
 	rc = steering_tell(s,
-			   json_pack("{s:b, s:I, s:o, s:o, s:o*}", "running", sum.running > 0,
-				     "checked_bytes", (json_int_t)sum.bytes, "groups", groups,
-				     "findings", findings, "tallies", tallies),
+			   json_pack("{s:b, s:I, s:o, s:o, s:o, s:o*}", "running",
+				     sum.running + sum.files.running > 0, "checked_bytes",
+				     (json_int_t)sum.bytes, "groups", groups, "findings", findings,
+				     "files", files, "tallies", tallies),
 			   "%s", m.text);
 	if (sum.unsettled)
 		return CLI_UNREACHABLE;
+	if (sum.files.damaged)
+		return CLI_FAILED;
 	return judges && sum.damaged + sum.missed + sum.suspects > 0 ? CLI_FAILED : rc;
 }
 
@@ -309,7 +319,11 @@ static int run(struct steering *s)
 	x = s->ctx = mem_must_alloc(sizeof(*x));
 	x->count = s->census->roster.group_count;
 	x->led_ns = env_mono_ns(loop_env(s->session->loop));
+	if (!s->looks)
+		scrub_files_begin(s);
 	rc = steering_await(s, look);
+	if (rc == CLI_OK && s->waits)
+		rc = steering_await(s, scrub_files_look);
 	if (rc == CLI_OK)
 		rc = x->refusal ? cli_failure(s->session, x->refusal, &(struct msg){""}) : tell(s);
 	mem_free(x);

@@ -36,6 +36,7 @@
 #include "tools/cli/restart.h"
 #include "tools/commands/commands.h"
 #include "tools/commands/deploy/node_data.h"
+#include "tools/commands/deploy/node_successor.h"
 #include "tools/commands/deploy/service.h"
 #include "tools/ask/probe_port.h"
 
@@ -44,7 +45,8 @@ static const char help[] =
 	"       paxfs node --join ANY --data DIR [OPTIONS]\n\n"
 	"Runs one server in the foreground. SIGTERM and SIGINT stop it cleanly: it first\n"
 	"hands its leaderships to other nodes. The first form is for the nodes of\n"
-	"`paxfs create`. The second adds a node to a cluster: it gets an id and a share.\n\n";
+	"`paxfs create`. The second adds a node to a cluster: it gets an id and a share.\n"
+	"After `touch DIR/replace`, it puts its files aside and joins as a new node.\n\n";
 
 struct node_args {
 	struct kv_node_config cfg;
@@ -52,6 +54,7 @@ struct node_args {
 	char *join; /* numeric; owned */
 	const char *token_file, *metrics;
 	struct kv_token token;
+	struct node_successor successor;
 	int ready_fd;
 	uint64_t slow_ns;
 	uint32_t bootstrap_groups;
@@ -348,7 +351,7 @@ static int start(struct node_run *r)
 		node_data_advise_owner(r->args.cfg.dir, &m);
 	}
 	if (err)
-		return cli_error(CLI_FAILED, "%s", m.text[0] ? m.text : err_text(err));
+		return node_successor_advise(r->args.cfg.dir, m.text[0] ? m.text : err_text(err));
 	r->args.cfg.id = kv_node_id(r->node);
 	tag_log(r->args.cfg.id);
 	exporter_add_node(r->exporter, r->node, &r->topics);
@@ -604,8 +607,12 @@ int cmd_node(int argc, char **argv)
 		rc = resolve(&r.args);
 	if (rc == CLI_OK)
 		rc = node_data_become_owner(r.args.cfg.dir, r.args.mountpoint != NULL);
+	if (rc == CLI_OK)
+		rc = node_successor_prepare(&r.args.cfg, &r.args.successor);
 	if (rc != CLI_OK)
 		return rc;
+	if (r.args.successor.exists)
+		r.args.bootstrap_groups = 0;
 	mount_options_default(&r.mount_options, geteuid() == 0);
 	if (r.args.mount_options &&
 	    mount_options_parse(&r.mount_options, r.args.mount_options, &m) != 0)
@@ -618,6 +625,7 @@ int cmd_node(int argc, char **argv)
 	r.args.cfg.ctx = &r;
 	rc = start(&r);
 	kv_token_release(&r.args.token);
+	kv_token_release(&r.args.successor.token);
 	if (rc == CLI_OK) {
 		loop_run(r.loop);
 		rc = r.exit_code;

@@ -1,0 +1,234 @@
+#include "tools/commands/deploy/node_successor.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/mem.h"
+#include "kv/node/datadir.h"
+#include "tools/cli/caller.h"
+#include "tools/cli/passes.h"
+#include "tools/cli/steering.h"
+#include "tools/commands/deploy/node_data.h"
+
+#define ORDER  "replace"
+#define MOVING DATADIR_REPLACED ".tmp"
+#define TOKEN  "/token" /* empty in a store that is not closed */
+
+static bool exists(const struct datadir *d, const char *name)
+{
+	return faccessat(d->fd, name, F_OK, 0) == 0;
+}
+
+/* ---- the store ---- */
+
+static int grant(struct cli_session *session, const struct census *c, char token[KV_TOKEN_SIZE])
+{
+	struct kv_access_request q = {.op = KV_ACCESS_GRANT};
+	struct net_secret *secret = net_secret_random();
+	struct kv_pass pass = {.role = KV_ROLE_NODE, .token = net_secret_public(secret)};
+	char *addresses = census_addresses(c);
+	int rc;
+
+	(void)snprintf(pass.name, sizeof(pass.name), "successor-%08x",
+		       (unsigned)env_random(loop_env(session->loop)));
+	admin_add_pass(&q.with, &pass);
+	rc = passes_change(session, addresses, &q, NULL);
+	passes_token(&c->roster, secret, token);
+	kv_access_release(&q.with);
+	net_secret_free(secret);
+	mem_free(addresses);
+	return rc;
+}
+
+/* The node may have led a group until a moment ago. */
+static int look_for_leaders(struct steering *s, struct msg *text)
+{
+	const struct census *c = s->census;
+
+	for (uint32_t group = 0; group < c->roster.group_count; group++) {
+		if (kv_survey_leader(&c->survey, &c->roster, group))
+			continue;
+		msg_add(text, "group %u does not work without this node: start the others", group);
+		return steering_is_late(s) ? CLI_FAILED : STEERING_GO_ON;
+	}
+	return CLI_OK;
+}
+
+/* The token comes last: with it on disk, a start goes on without the old files. */
+static int write_admission(const struct datadir *d, const struct census *c, const char *token)
+{
+	char join[KV_ENDPOINTS_SIZE];
+	struct msg m = {""};
+
+	passes_endpoints(&c->roster, join);
+	(void)mkdirat(d->fd, MOVING, 0700);
+	if (datadir_write_secret(d, DATADIR_REJOIN, slice_str(join), &m) != 0 ||
+	    datadir_write_secret(d, MOVING TOKEN, slice_str(token), &m) != 0)
+		return cli_error(CLI_FAILED, "%s", m.text);
+	return CLI_OK;
+}
+
+static int ask_store(struct steering *s)
+{
+	char token[KV_TOKEN_SIZE] = "";
+	int rc = steering_await(s, look_for_leaders);
+
+	if (rc == CLI_OK && !census_has(s->census, KV_FEATURE_ROSTER))
+		rc = cli_error(CLI_FAILED, "%s", err_text(ERR_LEVEL));
+	if (rc == CLI_OK && s->census->roster.access.door == KV_DOOR_CLOSED)
+		rc = grant(s->session, s->census, token);
+	if (rc == CLI_OK)
+		rc = write_admission(s->ctx, s->census, token);
+	explicit_bzero(token, sizeof(token));
+	return rc;
+}
+
+/* Any of the files may be the damaged one. The caller owns the list. */
+static char *known_peers(const struct datadir *d, const char *join)
+{
+	struct kv_layout birth = {0};
+	struct kv_roster r = {0};
+	struct buf b = BUF_INIT;
+	char *peers;
+
+	if (datadir_read(d, "roster", &b, NULL) == 0 ||
+	    datadir_read(d, "roster" DATADIR_COPY, &b, NULL) == 0)
+		(void)kv_roster_decode(buf_slice(&b), &r);
+	else if (!join && datadir_read(d, "cluster", &b, NULL) == 0 &&
+		 kv_layout_decode(buf_slice(&b), &birth) == 0)
+		kv_roster_of_birth(&r, &birth);
+	peers = r.node_count > 0 ? node_data_peers(&r, d->node) : mem_must_strdup(join ? join : "");
+	kv_roster_release(&r);
+	kv_layout_release(&birth);
+	buf_release(&b);
+	return peers;
+}
+
+static int get_admission(struct datadir *d, const char *join)
+{
+	char *peers = known_peers(d, join), *key = datadir_path(d, "key");
+	struct steering s = {
+		.options = {.endpoints = peers, .key_file = key, .timeout_ns = CLI_TIMEOUT_NS},
+		.run = ask_store,
+		.ctx = d};
+	int rc;
+
+	if (exists(d, DATADIR_REPLACED))
+		rc = cli_error(CLI_FAILED,
+			       "%s/" DATADIR_REPLACED " holds an earlier node: remove it", d->path);
+	else if (!peers[0])
+		rc = cli_error(CLI_FAILED, "%s knows no other node: give --join", d->path);
+	else
+		rc = steering_run(&s);
+	mem_free(peers);
+	mem_free(key);
+	if (rc == CLI_OK)
+		return rc;
+	return cli_error(
+		CLI_FAILED,
+		"the node is not replaced; each start tries again until you remove %s/" ORDER,
+		d->path);
+}
+
+/* ---- the directory ---- */
+
+static int is_of_node(const struct dirent *e)
+{
+	return !datadir_outlasts_node(e->d_name) && strcmp(e->d_name, MOVING) != 0 &&
+	       strcmp(e->d_name, ORDER) != 0;
+}
+
+/* The directory itself stays: it may be a mount point. */
+static int move_aside(const struct datadir *d)
+{
+	int to = openat(d->fd, MOVING, O_RDONLY | O_DIRECTORY | O_CLOEXEC), rc = CLI_OK;
+	struct dirent **list = NULL;
+	int count = to < 0 || fsync(to) != 0 ? -1 : scandirat(d->fd, ".", &list, is_of_node, NULL);
+	bool ok = count >= 0;
+
+	for (int i = 0; i < count; i++) {
+		ok = ok && renameat(d->fd, list[i]->d_name, to, list[i]->d_name) == 0;
+		free(list[i]);
+	}
+	if (!ok || (unlinkat(d->fd, ORDER, 0) != 0 && errno != ENOENT) || fsync(to) != 0 ||
+	    fsync(d->fd) != 0 || renameat(d->fd, MOVING, d->fd, DATADIR_REPLACED) != 0 ||
+	    fsync(d->fd) != 0)
+		rc = cli_error(CLI_FAILED, "cannot move the files of %s aside: %s", d->path,
+			       strerror(errno));
+	else
+		log_warn("joining as a new node; remove %s/" DATADIR_REPLACED
+			 " once `paxfs health` is OK, or if the new copies need its space",
+			 d->path);
+	free(list);
+	if (to >= 0)
+		close(to);
+	return rc;
+}
+
+static int replace(struct datadir *d, const char *join)
+{
+	d->lock_fd = openat(d->fd, "LOCK", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+	if (d->lock_fd < 0 || flock(d->lock_fd, LOCK_EX | LOCK_NB) != 0)
+		return cli_error(CLI_FAILED, "cannot lock %s: is its node still running?", d->path);
+	if (!exists(d, MOVING TOKEN) && get_admission(d, join) != CLI_OK)
+		return CLI_FAILED;
+	return move_aside(d);
+}
+
+static int read_admission(const struct datadir *d, struct kv_node_config *cfg,
+			  struct node_successor *s)
+{
+	size_t join_len = sizeof(s->join) - 1, len = KV_TOKEN_SIZE;
+	char token[KV_TOKEN_SIZE];
+	struct msg m = {""};
+
+	if (datadir_read_secret(d, DATADIR_REJOIN, s->join, &join_len, &m) != 0)
+		return cli_error(CLI_FAILED, "%s", m.text);
+	cfg->join = s->join;
+	if (datadir_read_secret(d, DATADIR_REPLACED TOKEN, token, &len, NULL) == 0 &&
+	    kv_token_parse(slice_of(token, len), &s->token) == 0)
+		cfg->token = &s->token;
+	explicit_bzero(token, sizeof(token));
+	return CLI_OK;
+}
+
+int node_successor_prepare(struct kv_node_config *cfg, struct node_successor *out)
+{
+	struct datadir d;
+	int rc = CLI_OK;
+
+	(void)datadir_inspect(cfg->dir, &d, NULL); /* its identity may be lost */
+	if ((exists(&d, ORDER) && exists(&d, "key")) || exists(&d, MOVING TOKEN))
+		rc = replace(&d, cfg->join);
+	out->exists = exists(&d, DATADIR_REJOIN);
+	if (out->exists)
+		cfg->id = 0;
+	if (rc == CLI_OK && out->exists && !exists(&d, "cluster"))
+		rc = read_admission(&d, cfg, out);
+	datadir_close(&d);
+	return rc;
+}
+
+int node_successor_advise(const char *dir, const char *failure)
+{
+	const char *advice = strstr(failure, KV_ADVICE_REPLACE);
+	char full[PATH_MAX], *quoted;
+
+	if (!advice)
+		return cli_error(CLI_FAILED, "%s", failure);
+	quoted = caller_quoted(realpath(dir, full) ? full : dir);
+	(void)cli_error(CLI_FAILED,
+			"%.*s" KV_ADVICE_REPLACE "run `touch %s/" ORDER
+			"`, and its next start joins as a new node",
+			(int)(advice - failure), failure, quoted);
+	mem_free(quoted);
+	return CLI_FAILED;
+}

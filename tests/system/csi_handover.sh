@@ -222,6 +222,20 @@ test_no_driver_comes_back() {
 	node_up node2
 	mkdir "$B/lives"
 }
+test_a_crash_while_no_name_resolves() {
+	begin session_timeout=5
+	echo 'hosts: files' >"$T/nsswitch.conf"
+	echo '127.0.0.1 store' >"$T/hosts"
+	mount --bind "$T/nsswitch.conf" /etc/nsswitch.conf
+	mount --bind "$T/hosts" /etc/hosts
+	node_up node2 -e "$(store_endpoints | sed 's/127.0.0.1/store/g')"
+	: >"$T/hosts"
+	kill -KILL "$(server_in node2 a)"
+	logs node2 'waits for the store'
+	echo '127.0.0.1 store' >"$T/hosts"
+	timeout 60 mkdir "$A/lives"
+	umount -l /etc/hosts /etc/nsswitch.conf
+}
 # Stands for a thread of a killed server that the kernel holds: it keeps the connection open until an abort.
 hold_connection() { # hold_connection PID
 	local fd

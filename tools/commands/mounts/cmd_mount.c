@@ -80,6 +80,8 @@ static int open_log(const struct mount_args *a, const char *dir, struct msg *m)
 
 /* ---- the server ---- */
 
+#define NOWHERE "127.0.0.1:0" /* the endpoint until a host name resolves; nobody can listen there */
+
 static struct anchor_link to_anchor;
 
 static void on_admitted(void *ctx)
@@ -214,7 +216,9 @@ static int run_server(struct mount_args *a)
 			mem_must_printf("%s%s", a->source, is_list(a->source) ? "" : "/");
 	if (!err && !a->anchor_endpoints[0]) {
 		err = cli_resolve(a->named, &resolved, &m);
-		a->anchor_endpoints = resolved;
+		a->anchor_endpoints = resolved ? resolved : NOWHERE;
+		if (err == ERR_NOT_FOUND && to_anchor.device) /* an outage may include the resolver */
+			err = 0;
 	}
 	if (!err)
 		err = serve(a, &m);

@@ -15,6 +15,7 @@ static struct {
 	char *named, *numeric; /* the thread's, while it runs */
 	atomic_bool running;
 	_Atomic(char *) news;
+	char *latest; /* of the news; a successor opens several clients, and each needs it */
 } names;
 
 static void add(char **list, const char *address)
@@ -66,6 +67,7 @@ void host_names_init(const char *named, const char *numeric)
 char *host_names_look_up(void)
 {
 	pthread_t thread;
+	char *news;
 
 	if (names.named && !atomic_exchange(&names.running, true)) {
 		if (pthread_create(&thread, NULL, look_up_main, NULL) == 0)
@@ -73,5 +75,10 @@ char *host_names_look_up(void)
 		else
 			names.running = false;
 	}
-	return atomic_exchange(&names.news, NULL);
+	news = atomic_exchange(&names.news, NULL);
+	if (news) {
+		mem_free(names.latest);
+		names.latest = news;
+	}
+	return names.latest ? mem_must_strdup(names.latest) : NULL;
 }

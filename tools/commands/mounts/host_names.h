@@ -6,8 +6,8 @@
 /* @named: the endpoints, with ports. @numeric: their addresses at the start. Copies both. */
 void host_names_init(const char *named, const char *numeric);
 
-/* For kv_client_config.look_up. Starts a lookup if one is due, and returns the result of an earlier
- * one if that has found a new address. A name that fails keeps its last address. */
+/* For kv_client_config.look_up. Starts a lookup if one is due, and returns the result of the last
+ * one that has found a new address. A name that fails keeps its last address. */
 char *host_names_look_up(void);
 
 #endif

@@ -55,6 +55,7 @@ struct kv_client_config {
 	bool outwaits_claims; /* an exec that waits for a claim may take a dozen timeouts */
 	uint64_t session_ns; /* others close it after so long a silence; 0: the default */
 	uint64_t deferral_ns; /* a longer silence, allowed while the session obstructs nobody; or 0 */
+	uint64_t lock_deferral_ns; /* instead: the same, but only after kv_client_note_locks */
 	uint64_t lease_bytes; /* memory for answers under leases (leases.md); 0: no leases. Only the
 			       * first client of a transport that asks for leases gets them */
 	uint32_t piece_items; /* for tests: larger commits go in pieces of this size; 0: the default */
@@ -157,7 +158,9 @@ bool kv_client_session_is_sure(const struct kv_client *c); /* without a request 
  * should then keep away from its claims: meeting one would end the session. */
 int kv_client_is_silent(struct kv_client *c, uint64_t id, bool *silent);
 int kv_client_obstructed_by(struct kv_client *c, uint64_t id); /* voids its deferral until it renews */
-bool kv_client_has_deferral(const struct kv_client *c);
+bool kv_client_has_deferral(const struct kv_client *c); /* or may have one soon */
+/* Says whether the session holds or awaits file locks. Never blocks: its record follows. */
+void kv_client_note_locks(struct kv_client *c, bool any);
 /* Ends the session of another client, wherever it is: from then on every group refuses what it sends.
  * ERR_NOT_FOUND: there is no such session. */
 int kv_client_evict(struct kv_client *c, uint64_t id);

@@ -20,6 +20,7 @@ struct mount_options {
 	uint64_t timeout_ns;   /* of a call while a majority is down; 0 = wait (interruptible) */
 	uint64_t session_ns; /* after so long a silence others close this mount's session */
 	uint64_t deferral_ns; /* but only after this time, if it obstructs nobody; or 0 */
+	uint64_t lock_deferral_ns; /* the same, but only while it holds locks */
 	uint64_t slow_ns;    /* calls that take so long are kept and logged */
 	uint32_t max_background;
 	uint32_t read_ahead_mib; /* memory for read-ahead; 0: none */

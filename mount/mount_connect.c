@@ -103,6 +103,7 @@ int mount__connect(struct mount *mt, bool session)
 	cfg.name = name;
 	cfg.knows_volumes = true;
 	cfg.deferral_ns = mt->cfg->options->deferral_ns;
+	cfg.lock_deferral_ns = mt->cfg->options->lock_deferral_ns;
 	snprintf(mt->calls->digest.name, sizeof(mt->calls->digest.name), "%s", name);
 	cfg.memory = mt->cfg->memory;
 	cfg.look_up = mt->cfg->look_up;

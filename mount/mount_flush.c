@@ -27,7 +27,7 @@ static int flush_for_close(fuse_req_t req, struct fs_file *f)
 	return err == ERR_INTERRUPTED ? ERR_IO : err;
 }
 
-/* The kernel sends FLUSH only if it has no error to report itself. A sync under way may have taken one. */
+/* The kernel sends FLUSH only if it has no error to report. A sync under way may have taken one. */
 static int take_write_error(struct mount_pages *p, uint64_t fh)
 {
 	int err = p->sync_err;

@@ -8,7 +8,7 @@
 #include "base/timeouts.h"
 #include "mount/mount_internal.h"
 
-#define DEFERRAL_NS	  (900 * NS_PER_S) /* the queue outlasts a network cut of this length */
+#define DEFERRAL_NS	  (900 * NS_PER_S) /* queue and locks outlast a network cut of this length */
 
 _Static_assert(CLAIMS_SESSION_NS >= KV_SESSION_NS_MIN && DEFERRAL_NS <= KV_SESSION_NS_MAX,
 	       "meta's leader accepts both");
@@ -21,6 +21,7 @@ void mount_options_default(struct mount_options *o, bool root)
 				    .suid = root,
 				    .dev = root,
 				    .exec = true,
+				    .lock_deferral_ns = DEFERRAL_NS,
 				    .session_ns = KV_SESSION_NS_DEFAULT,
 				    .slow_ns = TRACE_SLOW_NS,
 				    .store_owner = UINT32_MAX,
@@ -323,6 +324,7 @@ int mount_options_parse(struct mount_options *o, const char *list, struct msg *m
 	if (!o->has_session_timeout)
 		o->session_ns = mount_options_claims(o) ? CLAIMS_SESSION_NS : KV_SESSION_NS_DEFAULT;
 	o->deferral_ns = !o->has_session_timeout && mount_options_claims(o) ? DEFERRAL_NS : 0;
+	o->lock_deferral_ns = o->has_session_timeout || o->deferral_ns ? 0 : DEFERRAL_NS;
 	if (!err && o->cache_fsync && o->no_lease)
 		return msg_set(m, ERR_USAGE, "option cache=fsync needs leases: leave out nolease");
 	if (!err && o->exported && (o->cache_close || o->cache_fsync))

@@ -125,7 +125,7 @@ static void save_holds(const struct fs *fs, struct buf *out)
 	if (h->unreaped)
 		put(out, SAVED_UNREAPED, 0, 0, 0);
 	for (uint64_t i = 0; i < VOLUME_IDS; i++)
-		if (h->notices[i] != HOLD_NOTICE_NONE)
+		if (h->notices[i] >= HOLD_NOTICE_FRESH)
 			put(out, SAVED_NOTICE, (VOLUME_FIRST + i) << VOLUME_SHIFT, 0, 0);
 }
 

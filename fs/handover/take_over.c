@@ -209,6 +209,8 @@ static void take_kept(struct fs *fs, const struct saved_item *it)
 	struct fs_node *n = fs__node_get(fs, it->number);
 
 	n->held = it->a;
+	if (it->b) /* the predecessor may have needed no notice */
+		hold__notice(fs, n->ino);
 	if (it->b && !fs__orphan_is_open(fs, n->ino))
 		hold__add(&fs->holds->fresh, n->ino);
 	fs__hold_unused(fs, n);
@@ -227,6 +229,7 @@ static void take_locks(struct fs *fs, const struct saved_item *it)
 	CHECK(err == 0);
 	n->table.tag = it->b;
 	n->news = true;
+	hold__note_locks(fs, true);
 	if (it->a)
 		lock__keep(fs, n);
 	else if (fs->b.session)

@@ -45,7 +45,8 @@ struct hold_batch { /* one that this mount has to finish */
 	TAILQ_ENTRY(hold_batch) link;
 };
 
-enum hold_notice { HOLD_NOTICE_NONE, HOLD_NOTICE_FRESH, HOLD_NOTICE_AGING };
+/* DORMANT: the volume got a G record while the session had no deferral. */
+enum hold_notice { HOLD_NOTICE_NONE, HOLD_NOTICE_DORMANT, HOLD_NOTICE_FRESH, HOLD_NOTICE_AGING };
 
 struct fs_holds {
 	uint64_t session; /* has joined with it; 0: not */
@@ -162,6 +163,7 @@ int hold__find_held(struct fs *fs, const struct hold_list *inos, struct hold_lis
 void hold__forgotten(struct fs *fs, fs_ino ino); /* by the kernel; may block */
 
 /* ---- hold_silent.c ---- */
+void hold__note_locks(struct fs *fs, bool any); /* as kv_client_note_locks */
 void hold__notice(struct fs *fs, uint64_t object); /* it gets a G record; does not block */
 /* This mount has refused a call for lack of space in @volume, or with 0 in the store. */
 void hold__need_space(struct fs *fs, uint32_t volume);

@@ -68,11 +68,37 @@ void hold__notice(struct fs *fs, uint64_t object)
 	uint8_t *state;
 
 	fs = fs->live ? fs->live : fs;
-	if (!volume || !fs->holds->session || !fs->b.client || !kv_client_has_deferral(fs->b.client))
+	if (!volume || !fs->holds->session || !fs->b.client)
 		return;
 	state = &fs->holds->notices[volume - VOLUME_FIRST];
-	if (*state != HOLD_NOTICE_NONE || fs__background(fs, keep_notice, volume) == 0)
+	if (*state >= HOLD_NOTICE_FRESH ||
+	    (kv_client_has_deferral(fs->b.client) && fs__background(fs, keep_notice, volume) == 0))
 		*state = HOLD_NOTICE_FRESH;
+	else
+		*state = HOLD_NOTICE_DORMANT;
+}
+
+/* The locks of a view are only in memory. */
+void hold__note_locks(struct fs *fs, bool any)
+{
+	struct kv_client *c = fs->b.client;
+	bool had_deferral;
+
+	if (!c || fs->live || !fs->b.session || fs->closing)
+		return;
+	had_deferral = kv_client_has_deferral(c);
+	kv_client_note_locks(c, any);
+	if (had_deferral || !kv_client_has_deferral(c))
+		return;
+	for (uint32_t volume = VOLUME_FIRST; volume < VOLUME_FIRST + VOLUME_IDS; volume++) {
+		uint8_t *state = &fs->holds->notices[volume - VOLUME_FIRST];
+
+		if (*state != HOLD_NOTICE_DORMANT)
+			continue;
+		*state = HOLD_NOTICE_NONE;
+		if (keeps_garbage(fs, volume))
+			hold__notice(fs, (uint64_t)volume << VOLUME_SHIFT);
+	}
 }
 
 /* ---- the mount that lacks space ---- */

@@ -1,6 +1,7 @@
 /* The lock calls (README.md). */
 #include "base/trace.h"
 #include "fs/claim/claim.h"
+#include "fs/hold/hold.h"
 #include "fs/lock/lock_internal.h"
 #include "fs/pending/pending.h"
 
@@ -238,6 +239,8 @@ static int acquire(struct lock_call *c)
 
 	for (;;) {
 		err = lock__change(c, edit_acquire, true);
+		if (err == ERR_TOO_BIG && lock__any_session_dead(c))
+			err = lock__change(c, edit_acquire, true);
 		if (!err && !c->granted && c->recalls && !lock__is_foreign(c->fs, &c->n->table))
 			err = ERR_WOULD_BLOCK;
 		if (err || c->granted)
@@ -363,6 +366,7 @@ static int set_lock(struct fs *fs, fs_ino ino, const struct fs_lock *want, struc
 			err = give_up(&c);
 		lock__turn_give(c.n);
 	} else {
+		hold__note_locks(fs, true);
 		err = lock__turn_take_in_time(fs, c.n, w);
 		if (!err) {
 			err = acquire(&c);

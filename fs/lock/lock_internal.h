@@ -137,6 +137,7 @@ int lock__cycle(struct lock_call *c, bool *found);
 /* Looks at the sessions in the way of @c: 1 when one is dead, which the next change drops. A call that
  * does not wait blames none that it has not seen alive itself. */
 int lock__look_at_sessions(struct lock_call *c);
+bool lock__any_session_dead(struct lock_call *c); /* in a full record, all are in the way */
 uint64_t lock__lately(const struct fs *fs); /* FS_LOCK_ALIVE_NS ago */
 /* Those of a list of locks that nobody has looked at since @since_ns; 1 as above. */
 int lock__sessions_of(struct fs *fs, const struct fs_lock *const *locks, uint32_t count,

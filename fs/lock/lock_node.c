@@ -1,4 +1,5 @@
 /* The record of an inode's locks: what is known of it, and how it is changed. */
+#include "fs/hold/hold.h"
 #include "fs/lock/lock_internal.h"
 
 /* ---- nodes ---- */
@@ -10,6 +11,8 @@ void lock__node_free(struct fs_locks *l, struct lock_node *n)
 	lock_table_release(&n->table);
 	lock_table_release(&n->mine);
 	mem_free(n);
+	if (!l->nodes)
+		hold__note_locks(l->fs, false);
 }
 
 /* Another session has no locks yet; those of the old one are gone, for the store has closed it. */

@@ -101,6 +101,20 @@ int lock__sessions_of(struct fs *fs, const struct fs_lock *const *locks, uint32_
 	return err ? err : dead;
 }
 
+bool lock__any_session_dead(struct lock_call *c)
+{
+	const struct lock_table *t = &c->n->table;
+	int dead = 0;
+
+	for (uint32_t i = 0; dead == 0 && i < t->held.count + t->waiters.count; i++) {
+		const struct fs_lock *l =
+			i < t->held.count ? &t->held.v[i] : &t->waiters.v[i - t->held.count];
+
+		dead = lock__sessions_of(c->fs, &l, 1, c->begin_ns);
+	}
+	return dead > 0;
+}
+
 int lock__look_at_sessions(struct lock_call *c)
 {
 	const struct lock_table *t = &c->n->table;

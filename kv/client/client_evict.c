@@ -6,7 +6,7 @@
 #include "kv/succession.h"
 
 #define EVICT_NS (10 * NS_PER_S) /* without a limit of the caller's */
-#define RENEW_NS (3 * NS_PER_S)	 /* a session with a deferral renews almost twice in this time */
+#define RENEW_NS (3 * NS_PER_S)	 /* a session with claims and a deferral renews almost twice in it */
 
 _Static_assert(RENEW_NS > CLAIMS_SESSION_NS / SESSION_RENEWALS, "a live mount never seems silent");
 
@@ -32,7 +32,7 @@ static int record_there(struct kv_client *c, uint64_t id)
 
 bool kv_client_has_deferral(const struct kv_client *c)
 {
-	return c->cfg.deferral_ns != 0;
+	return c->cfg.deferral_ns != 0 || c->locks.lately || c->locks.stored || c->locks.unsure;
 }
 
 int kv_client_obstructed_by(struct kv_client *c, uint64_t id)

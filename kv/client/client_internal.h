@@ -94,6 +94,12 @@ struct kv_client {
 	bool closing;
 	struct fiber_group keeper; /* the keep-alive fiber, or none */
 	bool keeper_sleeps;
+	struct { /* README.md, "A deferral for locks" */
+		bool any, lately; /* locks: now; since the last renewal */
+		bool stored;	  /* the record has the deferral, unless this is ... */
+		bool unsure;
+		uint64_t retry_ns; /* after a failure: no write before this time */
+	} locks;
 	kv_session_fn *session_fn;
 	void *session_ctx;
 	struct fiber_group background; /* fibers of this client that nobody waits for, but close */

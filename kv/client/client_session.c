@@ -12,6 +12,7 @@
 
 #define FIELD_OPENED ((struct txn_field){.offset = 8, .width = 8})
 #define LEAVE_NS     (2 * NS_PER_S) /* a clean end waits so long for a cluster that is away */
+#define REFUSAL_NS   (60 * NS_PER_S) /* nodes of 0.5.0 refuse a new deferral, and log that */
 
 static int issue_id(struct kv_client *c, uint64_t deadline_ns, uint64_t *id)
 {
@@ -31,17 +32,24 @@ static int issue_id(struct kv_client *c, uint64_t deadline_ns, uint64_t *id)
 	return err;
 }
 
+static void add_name(struct buf *out, const struct kv_client *c, uint64_t deferral_ns)
+{
+	uint8_t tail[9] = {0};
+	size_t tail_len = deferral_ns || c->cfg.lock_deferral_ns ? sizeof(tail) : c->cfg.knows_volumes;
+
+	buf_add(out, c->cfg.name, strnlen(c->cfg.name, KV_SESSION_NAME_MAX - tail_len));
+	le64_put(tail + 1, deferral_ns);
+	buf_add(out, tail, tail_len);
+}
+
 static void record_value(struct buf *out, const struct kv_client *c)
 {
-	uint8_t ns[8], tail[9] = {0};
-	size_t tail_len = c->cfg.deferral_ns ? sizeof(tail) : c->cfg.knows_volumes;
+	uint8_t ns[8];
 
 	le64_put(ns, c->session_ns);
 	buf_add_zeros(out, KV_SESSION_HEAD_OLD);
 	buf_add(out, ns, sizeof(ns));
-	buf_add(out, c->cfg.name, strnlen(c->cfg.name, KV_SESSION_NAME_MAX - tail_len));
-	le64_put(tail + 1, c->cfg.deferral_ns);
-	buf_add(out, tail, tail_len);
+	add_name(out, c, c->cfg.deferral_ns);
 }
 
 /* Under the id just issued, which becomes the client's when this has worked. */
@@ -174,6 +182,53 @@ uint32_t kv__list_groups(const struct kv_client *c, const bool *used, uint32_t *
 	return n;
 }
 
+/* ---- the deferral for locks ---- */
+
+static bool deferral_is_due(const struct kv_client *c)
+{
+	return (c->locks.unsure || c->locks.stored != c->locks.lately) && !c->session_lost &&
+	       env_mono_ns(c->cfg.env) >= c->locks.retry_ns;
+}
+
+/* It is no part of a renewal, which a full store and older nodes must accept. */
+static void store_deferral(struct kv_client *c)
+{
+	struct buf key = BUF_INIT, name = BUF_INIT;
+	uint64_t id = c->id, period_ns = kv__look_period(c);
+	struct txn_mini m;
+	struct txn_result r;
+	int err;
+
+	CHECK(c->cfg.lock_deferral_ns);
+	c->locks.stored = c->locks.lately;
+	c->locks.unsure = true;
+	txn_mini_init(&m);
+	txn_result_init(&r);
+	kv_session_key(&key, id);
+	add_name(&name, c, c->locks.stored ? c->cfg.lock_deferral_ns : 0);
+	txn_if_exists(&m, buf_slice(&key));
+	txn_patch(&m, buf_slice(&key), KV_SESSION_HEAD, buf_slice(&name));
+	err = buf_ok(&name) ? kv__exec_as(c, &m, id, env_mono_ns(c->cfg.env) + period_ns, &r)
+			    : ERR_NOMEM;
+	txn_result_release(&r);
+	txn_mini_release(&m);
+	buf_release(&key);
+	buf_release(&name);
+	if (id != c->id)
+		return;
+	c->locks.unsure = err != 0;
+	if (err)
+		c->locks.retry_ns = env_mono_ns(c->cfg.env) + (err == ERR_ACCESS ? REFUSAL_NS : period_ns);
+}
+
+void kv_client_note_locks(struct kv_client *c, bool any)
+{
+	c->locks.any = any && c->cfg.lock_deferral_ns;
+	c->locks.lately |= c->locks.any;
+	if (any && c->keeper_sleeps && deferral_is_due(c))
+		fiber_group_interrupt(&c->keeper);
+}
+
 /* ---- keeping alive ---- */
 
 /* 0: it was alive when this began; or it is known to be lost. */
@@ -250,11 +305,17 @@ static void keeper_main(void *arg)
 		uint64_t ns = kv__look_period(c) / 2;
 
 		c->keeper_sleeps = true;
-		(void)fiber_sleep(ns + env_random(c->cfg.env) % ns);
+		if (!c->locks.lately || !deferral_is_due(c))
+			(void)fiber_sleep(ns + env_random(c->cfg.env) % ns);
 		c->keeper_sleeps = false;
 		if (c->closing)
 			break;
-		fiber_interrupt_clear(); /* it was lost */
+		fiber_interrupt_clear(); /* it was lost, or has taken a lock */
+		if (deferral_is_due(c))
+			store_deferral(c);
+		c->locks.lately = c->locks.any;
+		if (c->closing)
+			break;
 		err = c->session_lost ? 0 : renew(c, kv__deadline(c));
 		if (c->session_lost)
 			err = kv__session_open(c, kv__deadline(c));
@@ -287,6 +348,8 @@ static void adopt(struct kv_client *c, uint64_t id, uint64_t confirmed_ns)
 	c->session_number = c->number;
 	c->session_lost = false;
 	c->confirmed_ns = confirmed_ns;
+	c->locks.stored = c->locks.unsure = false;
+	c->locks.retry_ns = 0;
 	if (c->cfg.transport->set_session)
 		c->cfg.transport->set_session(c->cfg.transport, id);
 	if (!x.was)
@@ -345,6 +408,7 @@ void kv__session_continue(struct kv_client *c, uint64_t id, uint32_t number)
 	adopt(c, id, env_mono_ns(c->cfg.env) - c->session_ns);
 	c->session_number = number;
 	c->session_lost = number != c->number;
+	c->locks.unsure = c->cfg.lock_deferral_ns != 0;
 }
 
 int kv__session_for_call(struct kv_client *c, uint64_t deadline_ns)

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Mounts with `-o cache=fsync` that fall silent: each keeps its session until it obstructs somebody.
+# Mounts with `-o cache=fsync` or with locks that fall silent: each keeps its session until it obstructs somebody.
 # All of a test's mounts are silent together, so each obstruction must also spare the others.
 # A released mount ($MNT2) and released commands are the obstructed ones, because they cannot ask for an expiry.
 # shellcheck source=tests/system/space_lib.sh
@@ -176,5 +176,59 @@ test_needed_space() {
 	while offers 130; do put "$MNT2" "d1/fill$SRANDOM" 8; done
 	expires bystander
 	for name in reader deleter; do until_true 90 put "$MNT2" $name/again 4; done
+}
+
+# All wait out one minute together. The mount `unlocked` falls silent last, so its end shows that all are overdue.
+test_default_mounts_keep_their_locks() {
+	local name holders=(spared upgraded blocking trying deleter)
+	begin 1000
+	mount_as unlocked cache=strict
+	flock "$D/lock" true
+	px volume create "$MNT/deleter" --quota 16M
+	put "$MNT" deleter/f 12
+	for name in "${holders[@]}"; do
+		case $name in
+		upgraded) PAXFS=$LEVEL5 mount_as "$name" cache=strict ;;
+		trying) mount_as "$name" cache=close ;;
+		*) mount_as "$name" cache=strict ;;
+		esac
+		if [ "$name" = deleter ]; then hold "$D/f" && rm "$D/f"; fi
+		hold "$D/lock" lock
+	done
+	"$PAXFS" mount --upgrade "$T/silent/upgraded"
+	mount_as explicit cache=strict,session_timeout=60
+	hold "$D/lock" lock
+	pass_seconds 15
+	for name in "${holders[@]}" explicit; do silence "$name"; done
+	pass_seconds 15 # a delegation and two renewals have passed since the unlock
+	silence unlocked
+	until_true 100 is_over unlocked
+	is_over explicit
+	px locks
+	px health || true
+	echo unguarded >"$MNT2/spared/lock"
+	for name in "${holders[@]}"; do lives "$name"; done
+	timeout 30 flock -n "$MNT2/trying/lock" true
+	timeout 30 flock "$MNT/blocking/lock" true
+	lives deleter
+	put "$MNT2" deleter/more 8 || true
+	expires deleter
+	for name in spared upgraded; do
+		resume "$name"
+		touch "$T/silent/$name/$name/later"
+		exits 1 'failed to get lock' flock --verbose -n "$MNT2/$name/lock" true
+		lives "$name"
+	done
+}
+
+test_released_nodes_refuse_only_the_deferral() {
+	PAXFS=$LEVEL5 begin 1000
+	mount_as holder cache=strict
+	hold "$D/lock" lock
+	until_true 20 grep refused "$T/data/n1.log"
+	pass_seconds 2 # the client repeats a refused request
+	touch "$D/later"
+	exits 1 'failed to get lock' flock --verbose -n "$MNT2/holder/lock" true
+	lives holder
 }
 run_tests

@@ -49,7 +49,7 @@ static bool claims(const struct hearing *h, const struct txn_mini *m, const char
 	return yes;
 }
 
-/* ---- the three requests that may change a session's record ---- */
+/* ---- the four requests that may change a session's record ---- */
 
 /* The id whose record is all that the request concerns; or 0. */
 static uint64_t only_record(const struct tsm_outline *q, const struct txn_mini *m)
@@ -89,6 +89,14 @@ static bool renews(const struct txn_mini *m)
 	       stamps(m->muts);
 }
 
+/* It writes the name anew, and the deferral behind it. */
+static bool defers(const struct txn_mini *m)
+{
+	return m->cond_count == 1 && m->conds[0].kind == TXN_EXISTS && m->mut_count == 1 &&
+	       m->muts->kind == TXN_PATCH && m->muts->number == KV_SESSION_HEAD &&
+	       m->muts->value.len <= KV_SESSION_NAME_MAX;
+}
+
 static bool deletes(const struct txn_mini *m)
 {
 	return m->cond_count == 0 && m->mut_count == 1 && m->muts[0].kind == TXN_DELETE;
@@ -104,7 +112,7 @@ static int check_record(struct hearing *h, const struct txn_mini *m)
 		h->warrant = (struct kv_warrant){.kind = KV_WARRANT_LEAVES, .id = id};
 		return check_may_end(h, id);
 	}
-	if (id != h->q.client || !(creates(m) || renews(m)))
+	if (id != h->q.client || !(creates(m) || renews(m) || defers(m)))
 		return ERR_ACCESS;
 	if (creates(m))
 		h->warrant.kind = KV_WARRANT_BEGINS;

@@ -245,6 +245,21 @@ FSC_CASE(many_ranges_are_handed_over)
 	expect_nothing_left(m);
 }
 
+/* The question for the sessions is what ends a silent one. */
+FSC_CASE(a_full_record_makes_a_call_ask_for_its_sessions)
+{
+	struct fsx_mount *dead = fsx_mount(m->x);
+	fs_ino f = fsc_file(m, ROOT, "f", "");
+
+	for (uint32_t i = 1; i <= FS_LOCKS_MAX; i++)
+		CHECK_OK(set(dead, f, posix(1, EX, 10 * i, 10 * i)));
+	CHECK_ERR(set(m, f, posix(2, EX, 0, 0)), ERR_TOO_BIG);
+	end_session(dead);
+	pass(NS_PER_MS);
+	CHECK_OK(set(m, f, posix(2, EX, 0, 0)));
+	CHECK_OK(set(m, f, posix(2, NONE, 0, 0)));
+}
+
 static int deaf(void *ctx, struct slice key, uint64_t version, uint64_t wait_ns, uint64_t *now)
 {
 	int err = fiber_sleep(wait_ns);
@@ -755,6 +770,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_damaged_record_elsewhere_ends_no_wait_kept),
 	CHECK_TEST(a_search_without_an_answer_ends_no_wait),
 	CHECK_TEST(a_search_without_an_answer_ends_no_wait_kept),
+	CHECK_TEST(a_full_record_makes_a_call_ask_for_its_sessions),
 	CHECK_TEST(a_dead_waiter_with_the_same_ticket),
 	CHECK_TEST(a_circle_among_very_many_waiters),
 	CHECK_TEST(mending_keeps_the_order),

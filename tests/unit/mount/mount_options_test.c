@@ -212,6 +212,7 @@ static void claims_shorten_the_session_timeout(void)
 		CHECK_U64_EQ(mount_options_claims(&o), steps[i].claims);
 		CHECK_U64_EQ(o.session_ns, steps[i].seconds * 1000000000u);
 		CHECK_U64_EQ(o.deferral_ns, steps[i].seconds == 10 ? 900000000000u : 0);
+		CHECK_U64_EQ(o.lock_deferral_ns, i < 5 && !steps[i].claims ? 900000000000u : 0);
 	}
 	CHECK_FALSE(o.cache_close);
 	CHECK_ERR(mount_options_parse(&o, "nolease", &m), ERR_USAGE);

@@ -299,6 +299,70 @@ static void a_deferral_lasts_until_it_obstructs(void)
 	kcf_run(&k, deferral_story);
 }
 
+#define LOCK_DEFERRAL_NS (900 * NS_PER_S)
+
+static struct {
+	unsigned count;
+	uint64_t ns; /* of the last one */
+	int answer;
+} deferrals;
+
+/* After the opening, only the write of a deferral carries the name. */
+static void note_deferral(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
+{
+	size_t len = strlen(f->cfg.name) + 1;
+	const uint8_t *name = c->body.len ? memmem(c->body.data, c->body.len, f->cfg.name, len) : NULL;
+
+	if (!name)
+		return;
+	deferrals.count++;
+	deferrals.ns = le64_get(name + len);
+	fate->envelope = deferrals.answer;
+}
+
+static unsigned deferrals_within(struct kcf *f, uint64_t ms)
+{
+	deferrals.count = 0;
+	kcf_forget(f);
+	fiber_sleep(ms * NS_PER_MS);
+	return deferrals.count;
+}
+
+static void lock_deferral_story(struct kcf *f)
+{
+	f->cfg.name = "host:/mnt";
+	f->cfg.lock_deferral_ns = LOCK_DEFERRAL_NS;
+	kcf_client(f, true);
+	f->script = note_deferral;
+	CHECK_INT_EQ(deferrals_within(f, 30000), 0);
+	kv_client_note_locks(f->client, true);
+	CHECK_INT_EQ(deferrals_within(f, 10), 1);
+	CHECK_U64_EQ(deferrals.ns, LOCK_DEFERRAL_NS);
+	CHECK_INT_EQ(deferrals_within(f, 30000), 0);
+	for (int i = 0; i < 10; i++) {
+		kv_client_note_locks(f->client, true);
+		kv_client_note_locks(f->client, false);
+		CHECK_INT_EQ(deferrals_within(f, 4000), 0);
+	}
+	CHECK_INT_EQ(deferrals_within(f, 20000), 1);
+	CHECK_U64_EQ(deferrals.ns, 0);
+	CHECK_FALSE(kv_client_has_deferral(f->client));
+
+	deferrals.answer = ERR_ACCESS;
+	kv_client_note_locks(f->client, true);
+	CHECK_TRUE(deferrals_within(f, 3000) > 0);
+	deferrals.answer = 0;
+	CHECK_INT_EQ(deferrals_within(f, 55000), 0);
+	CHECK_TRUE(kv_client_session_is_sure(f->client));
+	CHECK_INT_EQ(deferrals_within(f, 20000), 1);
+	CHECK_U64_EQ(deferrals.ns, LOCK_DEFERRAL_NS);
+}
+
+static void a_deferral_follows_the_locks(void)
+{
+	kcf_run(&k, lock_deferral_story);
+}
+
 static void take_no_write(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
 {
 	(void)f;
@@ -348,6 +412,7 @@ static const struct check_test tests[] = {
 	T(an_outage_buries_nobody),
 	T(each_session_has_its_own_patience),
 	T(a_short_patience_bears_an_outage),
+	T(a_deferral_follows_the_locks),
 	T(a_deferral_lasts_until_it_obstructs),
 	T(at_level_2_clients_leave_it_to_the_nodes),
 	T(a_store_without_writes_buries_nobody),

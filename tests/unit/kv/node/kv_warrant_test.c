@@ -196,6 +196,27 @@ static void records_of_others_are_safe(void)
 		     ERR_ACCESS);
 }
 
+static void add_deferral(uint64_t id, uint64_t offset, size_t size)
+{
+	static const uint8_t name[KV_SESSION_NAME_MAX + 1];
+
+	txn_if_exists(&m, record(id));
+	txn_patch(&m, record(id), offset, slice_of(name, size));
+}
+
+static void a_session_changes_only_its_own_deferral(void)
+{
+	add_deferral(id_of(mount), KV_SESSION_HEAD, KV_SESSION_NAME_MAX);
+	CHECK_OK(send_as(mount, id_of(mount)));
+	expect_refusal(admin);
+	add_deferral(id_of(mount), KV_SESSION_HEAD, KV_SESSION_NAME_MAX + 1);
+	expect_refusal(mount);
+	add_deferral(id_of(mount), KV_SESSION_HEAD - 1, 1);
+	expect_refusal(mount);
+	txn_patch(&m, record(id_of(mount)), KV_SESSION_HEAD, slice_str("revived"));
+	expect_refusal(mount);
+}
+
 static void the_counter_is_safe(void)
 {
 	txn_add(&m, meta(KV_KEY_CLIENTS), stamp, -1, false);
@@ -289,6 +310,7 @@ static const struct check_test tests[] = {
 	T(no_client_raises_the_floor),
 	T(anonymous_requests_only_delete_sessions),
 	T(records_of_others_are_safe),
+	T(a_session_changes_only_its_own_deferral),
 	T(the_counter_is_safe),
 	T(only_admins_touch_snapshots),
 	T(a_reader_writes_only_its_record),

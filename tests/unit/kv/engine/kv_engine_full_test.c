@@ -258,6 +258,17 @@ static void a_loan_leaves_enough_to_open(void)
 	open_engine();
 }
 
+static void the_reserve_pays_for_a_lost_current(void)
+{
+	char path[sizeof(dir) + sizeof("/CURRENT")];
+
+	snprintf(path, sizeof(path), "%s/CURRENT", dir);
+	CHECK_INT_EQ(unlink(path), 0);
+	fill();
+	close_engine();
+	open_engine();
+}
+
 /* ---- space comes back ---- */
 
 /* RocksDB has three threads for them. */
@@ -508,6 +519,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_starved_engine_stops_and_opens_again_and_again),
 	CHECK_TEST_WITH(setup, teardown, a_close_ends_any_wait),
 	CHECK_TEST_WITH(setup, teardown, a_loan_leaves_enough_to_open),
+	CHECK_TEST_WITH(setup, teardown, the_reserve_pays_for_a_lost_current),
 	CHECK_TEST_WITH(setup, teardown, deletes_free_a_disk_on_which_a_compaction_waits),
 	CHECK_TEST_WITH(setup, teardown, compactions_that_wait_hold_up_no_flush_and_no_close),
 	CHECK_TEST_WITH(setup, teardown, freeing_lasts_from_the_delete_until_the_space_is_back),

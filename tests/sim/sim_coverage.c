@@ -19,6 +19,7 @@
 	X(FSYNC, "the load of cache=fsync", r->fsync[SIM_FSYNC_BATCH])                             \
 	X(DEFERRAL, "deferred expiry", r->fsync[SIM_FSYNC_DEFERS])                                 \
 	X(VOLUMES, "the load of volumes", r->volumes)                                              \
+	X(FENCED, "changes after a lost lock", r->fenced)                                          \
 	X(SCRUBS, "scrubs", r->scrubs)                                                             \
 	X(SHARDS, "moving shards", r->moving_ns)                                                   \
 	X(PATCHES, "patches", r->tally.feats[SIM_FEAT_PATCHED])                                    \

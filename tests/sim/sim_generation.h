@@ -18,7 +18,8 @@
 	X(MIXED, "the load of cache=fsync, large commits in closed stores, the previous level")    \
 	X(PATCHES, "tallies, patches, mends, copies into cells")                                   \
 	X(SPEED, "parts of blocks in batches, growing pauses of claims")                           \
-	X(TURNS, "turns of appends")
+	X(TURNS, "turns of appends")                                                               \
+	X(GUARDED, "the load whose lock guards other files")
 
 enum sim_generation {
 	SIM_GEN_NONE,

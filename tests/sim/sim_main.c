@@ -78,7 +78,7 @@ static void usage(FILE *f)
 	      "  -t, --trace        prints every event to stderr\n"
 	      "      --twice        runs each seed twice, and compares\n"
 	      "      --calm         no faults, a light load: for measuring speed\n"
-	      "      --load KIND    kv, fs, both, views, close, fsync, volumes (default: drawn);\n"
+	      "      --load KIND    kv, fs, both, views, close, fsync, volumes, guarded (default: drawn);\n"
 	      "                     leases: their load and faults only\n"
 	      "      --members HOW  fixed, or changing by operators (default: every fourth seed)\n"
 	      "                     rescued: a disaster follows (default: every tenth seed)\n"
@@ -138,8 +138,11 @@ static enum sim_load load_kind(const char *text)
 		return SIM_LOAD_FSYNC;
 	if (strcmp(text, "volumes") == 0)
 		return SIM_LOAD_VOLUMES;
+	if (strcmp(text, "guarded") == 0)
+		return SIM_LOAD_GUARDED;
 	fprintf(stderr,
-		"paxfs-sim: --load: kv, fs, both, views, close, fsync, volumes or leases, not %s\n",
+		"paxfs-sim: --load: kv, fs, both, views, close, fsync, volumes, guarded or leases, "
+		"not %s\n",
 		text);
 	exit(2);
 }

@@ -22,6 +22,7 @@
 #include "tests/sim/workloads/sim_load.h"
 #include "tests/sim/workloads/sim_shards.h"
 #include "tests/sim/workloads/sim_snaps.h"
+#include "tests/sim/workloads/sim_guarded.h"
 #include "tests/sim/workloads/sim_volumes.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_net.h"
@@ -95,6 +96,8 @@ static enum sim_load draw_kind(uint64_t seed, const struct sim_swarm_options *o)
 
 	if (o->load != SIM_LOAD_DRAWN || o->profile == SIM_QUIET)
 		return o->load ? o->load : SIM_LOAD_KV;
+	if (sim_draws(SIM_GEN_GUARDED) && seed % 17 == 3 && !o->attack && !o->has_door && !o->has_disks)
+		return SIM_LOAD_GUARDED;
 	if (sim_draws(SIM_GEN_VIEWS) && !o->attack && (h >> 42) % 5 == 0)
 		return SIM_LOAD_VIEWS;
 	if (sim_draws(SIM_GEN_CLOSE) && !o->attack && (h >> 42) % 5 == 1)
@@ -203,12 +206,12 @@ static void draw_fsync(struct sim_cluster_config *c, struct sim_fs_config *f,
 	f->locks /= 4; /* waits for them end the bursts */
 }
 
-/* Tenants need the admin role, and their final check needs free space. */
+/* Tenants and the evictor need the admin role, and both loads need free space. */
 static void draw_volumes(enum sim_load kind, struct sim_cluster_config *c, struct sim_fs_config *f)
 {
-	if (kind != SIM_LOAD_VOLUMES)
+	if (kind != SIM_LOAD_VOLUMES && kind != SIM_LOAD_GUARDED)
 		return;
-	c->volumes = true;
+	c->volumes = kind == SIM_LOAD_VOLUMES;
 	c->door = SIM_DOOR_OPEN;
 	c->disks = c->disks == SIM_DISKS_SMALL ? SIM_DISKS_HUGE : c->disks;
 	c->level = KV_LEVEL;
@@ -397,7 +400,7 @@ static bool is_ready(void)
 static bool is_finished(void)
 {
 	return sim_load_finished() && sim_fs_finished() && sim_filler_finished() &&
-	       sim_blocks_finished() && sim_volumes_finished();
+	       sim_blocks_finished() && sim_volumes_finished() && sim_guarded_finished();
 }
 
 static uint64_t oldest_ns(void)
@@ -435,6 +438,7 @@ static void heal(void)
 	sim_filler_finish();
 	sim_blocks_finish();
 	sim_volumes_finish();
+	sim_guarded_finish();
 	sim_space_heal(sim_snaps_are_enabled());
 	owed = OWED_MAX_NS;
 	if (!sim_run_until(is_finished, owed) && /* a mount may learn only now that it was cut off */
@@ -551,14 +555,17 @@ static void favour_patches(struct sim_cluster_config *c)
 	sim_nemesis_favour_lags();
 }
 
-static void start_loads(const struct sim_load_config *load, const struct sim_fs_config *fs)
+static void start_loads(enum sim_load kind, const struct sim_load_config *load,
+			const struct sim_fs_config *fs)
 {
 	sim_load_start(load);
 	sim_fs_start(fs);
 	sim_volumes_start();
+	if (kind == SIM_LOAD_GUARDED)
+		sim_guarded_start();
 	if (!sim_run_until(sim_fs_ready, READY_MAX_NS))
 		sim_violation("the first directories could not be made");
-	if (fs->views || fs->close || fs->fsync || sim_cluster.cfg.volumes)
+	if (fs->views || fs->close || fs->fsync || sim_cluster.cfg.volumes || kind == SIM_LOAD_GUARDED)
 		sim_run(sim_now() + VIEWS_CALM_NS); /* most conflicts come while all goes fast */
 	sim_filler_start();
 	sim_blocks_start();
@@ -587,6 +594,7 @@ static void conclude(uint64_t seed, const struct sim_swarm_options *o, uint64_t 
 	out->changing_ns = cluster.members_min ? safety : 0;
 	out->level = level;
 	out->volumes = cluster.volumes;
+	out->fenced = sim_guarded_refusals() > 0;
 	out->scrubs = cluster.scrub_interval_ns != 0;
 	out->narrow_links = narrow_links;
 }
@@ -659,7 +667,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		  load.clients, load.fibers, fs.mounts, fs.fibers);
 	if (!sim_run_until(is_ready, READY_MAX_NS))
 		sim_violation("the cluster did not become ready");
-	start_loads(&load, &fs);
+	start_loads(kind, &load, &fs);
 	start_faults(seed, o, &fs);
 	sim_run(sim_now() + safety);
 	conclude(seed, o, safety, out);

@@ -31,6 +31,7 @@ enum sim_load {
 	SIM_LOAD_CLOSE, /* mounts with and without cache=close */
 	SIM_LOAD_FSYNC, /* mounts with cache=fsync, in one of the loads of mounts */
 	SIM_LOAD_VOLUMES,
+	SIM_LOAD_GUARDED,
 };
 
 enum sim_membership { SIM_MEMBERS_DRAWN, SIM_MEMBERS_FIXED, SIM_MEMBERS_CHANGING, SIM_MEMBERS_RESCUED };
@@ -57,6 +58,7 @@ struct sim_result {
 	uint64_t steps, entries, batches, elections, snapshots;
 	uint64_t hash;
 	uint32_t level; /* in force when the safety phase ends */
+	bool fenced; /* a change of a program that had lost its lock */
 	bool volumes, scrubs, narrow_links;
 	uint64_t faults[SIM_FAULT_COUNT];
 	uint64_t leased_ns; /* of the safety phase, if mounts answered from memory */

@@ -85,6 +85,8 @@ run --generation 1 --cells --all-steps --seeds 12 --seconds 10 --jobs "$JOBS"
 run --generation 1 --shards --snapshots --members fixed --all-steps --seeds 34 --seconds 8 --jobs "$JOBS"
 echo "cache=fsync without deferred expiry"
 batch 4 --generation 6 --load fsync --seconds 4
+echo "locks that guard other files"
+batch 4 --load guarded --seconds 10
 echo "rescues"
 batch 3 --members rescued --shards --load volumes --seconds 3
 batch 6 --members rescued --shards --snapshots --seconds 3

@@ -5,7 +5,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "mount/handover/handover_state.h"
+#include "mount/fence/mount_fence.h"
 #include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
@@ -116,6 +116,7 @@ int mount__connect(struct mount *mt, bool session)
 		return msg_wrap(mt->msg, err, "the store at %s", mt->cfg->endpoints);
 	if (mt->cfg->admitted)
 		mt->cfg->admitted(mt->ready_ctx);
+	o.fence = mt->cfg->options->file_fence ? NULL : &mt->fence->table;
 	o.observer = mt->cfg->options->observer || mt->cfg->options->snapshot;
 	o.cache_fsync = mount_options_claims(mt->cfg->options) && !o.observer;
 	fs_backend_kv(&mt->backend, mt->client, loop_env(mt->loop), loop_fibers(mt->loop));

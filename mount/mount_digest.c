@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "base/version.h"
+#include "mount/fence/mount_fence.h"
 #include "mount/mount_calls.h"
 #include "mount/views/mount_views.h"
 
@@ -96,6 +97,8 @@ static void reporter_main(void *arg)
 		uint64_t now = env_mono_ns(c->tracer.env);
 
 		close_window(mt, now);
+		if (mount__fence_report(mt))
+			due_ns = 0;
 		if (!c->digest.idle || now >= due_ns || c->digest.lost != mount__queue_lost(mt)) {
 			tell(mt, TRIES);
 			due_ns = c->digest.idle ? now + DIGEST_IDLE_NS : 0;

@@ -82,6 +82,7 @@ enum mount_pool {
 	MOUNT_POOL_NOTICES, /* these and the next wait for pages that a write has locked */
 	MOUNT_POOL_REPLIES,
 	MOUNT_POOL_WRITES, /* such a write waits for them */
+	MOUNT_POOL_PROC,   /* they wait for processes in exec */
 	MOUNT_POOLS
 };
 
@@ -118,6 +119,7 @@ struct mount {
 	struct mount_inodes *inodes;
 	struct mount_forget *forget; /* mount_forget.c */
 	struct mount_lock_user *lock_users; /* mount_locks.c */
+	struct mount_fence *fence;	    /* mount_fence.h */
 	struct mount_root root;
 	struct mount_metrics metrics;
 	struct { /* mount_full.c */

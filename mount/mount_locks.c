@@ -16,6 +16,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/pages/mount_pages.h"
@@ -112,12 +113,18 @@ static void unmark_if_unlocked(struct mount *mt, fs_ino ino)
 
 /* ---- closing ---- */
 
+static void note_closed(struct fs *fs, fs_ino ino, uint8_t kind, uint64_t owner)
+{
+	fs_fence_unlocked(fs, ino, &(struct fs_lock){.kind = kind, .end = UINT64_MAX, .owner = owner});
+}
+
 /* No later request would do it, and no program waits for this one. A release without an answer is
  * mended in the background, and the session's end ends all. */
 static void release_at_last(struct mount *mt, struct fs *fs, fs_ino ino, uint8_t kind, uint64_t owner)
 {
 	while (fs_lock_release(fs, ino, kind, owner) == ERR_WOULD_BLOCK && !mt->stopping)
 		fiber_interrupt_clear();
+	note_closed(fs, ino, kind, owner);
 	unmark_if_unlocked(mt, ino);
 }
 
@@ -131,6 +138,8 @@ void mount__locks_flush(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_i
 	if (fs_lock_may_hold(fs, ino, FS_LOCK_POSIX, fi->lock_owner))
 		late = fs_flush_all(mount__fs_of(req)) != 0 ||
 		       fs_lock_release(fs, ino, FS_LOCK_POSIX, fi->lock_owner) == ERR_WOULD_BLOCK;
+	mount__fence_purge(req, ino);
+	note_closed(fs, ino, FS_LOCK_POSIX, fi->lock_owner);
 	unmark_if_unlocked(mt, ino);
 	mount__reply_err(req, answer);
 	if (late)
@@ -226,6 +235,7 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 	struct mount *mt = mount_of(req);
 	fs_ino ino = fs_file_ino(f);
 	uint8_t held = fs_file_lock_held(f, want);
+	uint64_t session = fs_session(mt->fs);
 	struct fs_lock undo = *want;
 	bool live = !mount__view(); /* a view has only this kernel's pages */
 	int err = 0;
@@ -253,10 +263,14 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 		release_at_last(mt, mount__fs(req), ino, FS_LOCK_POSIX, want->owner);
 		err = ERR_BAD_HANDLE;
 	}
-	if (live && !err && want->mode != FS_LOCK_NONE)
+	if (live && want->mode == FS_LOCK_NONE)
+		mount__fence_unlocked(req, fi->fh, want);
+	if (live && !err && want->mode != FS_LOCK_NONE) {
 		mount__handle_mark(mt, fi->fh);
-	else
+		mount__fence_locked(fi->fh, session, want);
+	} else {
 		unmark_if_unlocked(mt, ino);
+	}
 	reply_lock(req, err);
 }
 

@@ -10,7 +10,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"
-#include "mount/handover/mount_takeover.h"
+#include "mount/fence/mount_fence.h"
 #include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
@@ -473,6 +473,8 @@ static void close_file(fs_ino ino, const struct fuse_file_info *fi)
 	if (!mount__snapshot())
 		mount__pages_close(ino, fi);
 	fs_file_close(mount__file_of(fi));
+	mount__fence_closed(fi->fh, FS_GRANT_HELD);
+	mount__fence_closed(fi->fh, FS_GRANT_LOST);
 	mount__handle_free(mount__request()->mount, fi->fh);
 }
 
@@ -481,6 +483,7 @@ static void give_handle(struct fs_file *f, struct fuse_file_info *fi)
 	uint64_t node = mount__node_id(fs_file_ino(f));
 
 	fi->fh = mount__handle_new(mount__request(), HANDOVER_FILE, node, fi->flags, f);
+	mount__fence_opened(fi->fh);
 }
 
 static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
@@ -546,6 +549,7 @@ static void op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 
 static void op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
+	mount__fence_closed(fi->fh, FS_GRANT_LOST);
 	mount__locks_release(req, ino, fi); /* before anything else that a next request may overtake */
 	close_file(ino, fi);
 	fuse_reply_err(req, 0);

@@ -91,6 +91,7 @@ static const struct flag flags[] = {
 	FLAG("exec", exec, true),
 	FLAG("noexec", exec, false),
 	FLAG("locallocks", local_locks, true),
+	FLAG("filefence", file_fence, true),
 	FLAG("noprune", no_prune, true),
 	FLAG("nodirectmmap", no_direct_mmap, true),
 	FLAG("lease", no_lease, false),
@@ -317,6 +318,7 @@ int mount_options_parse(struct mount_options *o, const char *list, struct msg *m
 		err = parse_one(o, item, m);
 		mem_free(item);
 	}
+	o->file_fence |= o->exported; /* a gateway is one process for many clients */
 	if (o->snapshot) { /* whatever the others say: mount(8) always passes rw */
 		o->read_only = o->local_locks = true;
 		o->suid = o->dev = o->exported = false;

@@ -21,6 +21,7 @@
 #include "base/heap.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/fence/mount_fence.h"
 #include "mount/handover/anchor_link.h"
 #include "mount/handover/mount_pause.h"
 #include "mount/handover/mount_takeover.h"
@@ -396,6 +397,7 @@ static void release(struct mount *mt)
 	loop_free(mt->loop);
 	mount__requests_release(mt);
 	mount__handles_release(mt);
+	mount__fence_free(mt);
 	handover_state_free(mt->state);
 	mount__inodes_free(mt->inodes);
 	mount__locks_free(mt);
@@ -418,6 +420,7 @@ int mount_run(const struct mount_config *cfg, bool handle_signals,
 	mt->own_proc = mount__proc_is_ours();
 	mt->inodes = mount__inodes_new();
 	mount__requests_init(mt);
+	mount__fence_new(mt);
 	/* memory pressure must not wait for writes that this process has to carry out */
 	(void)prctl(PR_SET_IO_FLUSHER, 1, 0, 0, 0);
 	if (!err)

@@ -1,4 +1,5 @@
-/* The process may die after any store. So each step adds its new grants before it drops old ones. */
+/* The process may die after any store. So each step adds its new grants before it drops old ones.
+ */
 #include "fs/fence/fs_fence.h"
 
 #include "base/u64.h"
@@ -97,8 +98,9 @@ static bool ends_well_before(const struct fs_grant *a, const struct fs_grant *b)
 
 static bool merges(const struct fs_grant *a, const struct fs_grant *b)
 {
-	return a->ino == b->ino && a->file == b->file && a->kind == b->kind && a->owner == b->owner &&
-	       a->state == b->state && !ends_well_before(a, b) && !ends_well_before(b, a);
+	return a->ino == b->ino && a->file == b->file && a->kind == b->kind &&
+	       a->owner == b->owner && a->state == b->state && !ends_well_before(a, b) &&
+	       !ends_well_before(b, a);
 }
 
 void fs_fence_add(struct fs_fence *x, const struct fs_grant *g)
@@ -231,7 +233,8 @@ int fs__fence_check(struct fs *fs, const struct fs_author *a)
 	if (!a)
 		return fs_fence_check(x, 0);
 	err = a->thread ? fs_fence_check(x, a->thread) : ERR_LOCK_LOST;
-	return a->lifts == x->lifts ? err : ERR_LOCK_LOST; /* a lifted grant may have been its own */
+	return a->lifts == x->lifts ? err
+				    : ERR_LOCK_LOST; /* a lifted grant may have been its own */
 }
 
 void fs__author_note(struct fs *fs, struct fs_author *a)

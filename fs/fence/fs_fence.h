@@ -1,5 +1,5 @@
-/* Keeps programs that have lost a lock from changing any file (README.md). This part knows which locks
- * programs believe in. Its user, the mount, knows which programs those are. */
+/* Keeps programs that have lost a lock from changing any file (README.md). This part knows which
+ * locks programs believe in. Its user, the mount, knows which programs those are. */
 #ifndef PAXFS_FS_FENCE_FS_FENCE_H
 #define PAXFS_FS_FENCE_FS_FENCE_H
 
@@ -51,15 +51,15 @@ static inline bool fs_fence_stands(const struct fs_fence *x)
 }
 
 /* Only fs_fence_check blocks. */
-void fs_fence_adopt(struct fs_fence *x, struct fs_grant *g); /* in any state; borrows it */
-void fs_fence_release(struct fs_fence *x);		     /* leaves the grants as they are */
+void fs_fence_adopt(struct fs_fence *x, struct fs_grant *g);	 /* in any state; borrows it */
+void fs_fence_release(struct fs_fence *x);			 /* leaves the grants as they are */
 void fs_fence_add(struct fs_fence *x, const struct fs_grant *g); /* copies it */
 void fs_fence_raise(struct fs_fence *x);			 /* all grants are lost */
 bool fs_fence_has_lost(struct fs_fence *x, fs_ino ino);
 int fs_fence_check(struct fs_fence *x, uint32_t thread); /* `judge`, for the grants of its return */
 
-/* Right before a program hears that it has @lock. The call began under @session. @who has the inode,
- * the file and the processes. */
+/* Right before a program hears that it has @lock. The call began under @session. @who has the
+ * inode, the file and the processes. */
 void fs_fence_locked(struct fs *fs, uint64_t session, const struct fs_lock *lock,
 		     const struct fs_grant *who);
 /* After a program has tried to give @range up, by an unlock or a close. */

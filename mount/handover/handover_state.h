@@ -15,6 +15,7 @@
 
 #include "base/buf.h"
 #include "base/msg.h"
+#include "fs/fence/fs_fence.h"
 #include "fs/handover/fs_handover.h"
 
 #define HANDOVER_VERSION       1u
@@ -22,6 +23,7 @@
 #define HANDOVER_REQUEST_BYTES 512u /* enough for a whole request that only reads */
 #define HANDOVER_CHUNK_SLOTS   120u
 #define HANDOVER_CHUNK_HANDLES 2048u
+#define HANDOVER_CHUNK_GRANTS  49u
 #define HANDOVER_NAMES	       256u
 #define HANDOVER_MAPPED	       4096u
 #define HANDOVER_VIEW_SLOTS    4096u
@@ -34,6 +36,11 @@ enum handover_phase {
 
 enum handover_kind { HANDOVER_FREE, HANDOVER_FILE, HANDOVER_DIR, HANDOVER_CHANNEL };
 
+enum handover_mark {
+	HANDOVER_MARK_BARE = 1, /* by a server of 0.5.0, which writes no grants */
+	HANDOVER_MARK,
+};
+
 struct handover_handle {
 	uint64_t node;	 /* the kernel's id */
 	uint64_t opener; /* `unique` of the request */
@@ -41,7 +48,8 @@ struct handover_handle {
 	_Atomic uint8_t kind;
 	_Atomic uint8_t marked; /* a crash fences its inode */
 	_Atomic uint8_t write_error; /* of a write-back: a negated code of base/err.h; or 0 */
-	uint8_t spare[9];
+	uint8_t spare[1];
+	uint64_t process; /* that has opened a file: see mount__fence_opener */
 };
 
 struct handover_slot {
@@ -57,6 +65,7 @@ struct handover_mapped { /* the kernel's pages of a file miss no change up to th
 struct handover_chunk {
 	struct handover_handle handles[HANDOVER_CHUNK_HANDLES];
 	struct handover_slot slots[HANDOVER_CHUNK_SLOTS];
+	struct fs_grant grants[HANDOVER_CHUNK_GRANTS];
 };
 
 struct handover_head {

@@ -40,9 +40,10 @@ void mount__handle_mark(struct mount *mt, uint64_t fh)
 	struct mount_handle *h = mount__handle(mt, fh);
 
 	CHECK(h);
-	if (!h->shared->marked)
-		list_marked(mt, h);
-	h->shared->marked = true;
+	if (h->shared->marked)
+		return;
+	list_marked(mt, h);
+	h->shared->marked = HANDOVER_MARK;
 }
 
 static void unmark(struct mount *mt, struct mount_marked *m, struct mount_handle *h)

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
@@ -243,6 +244,7 @@ int mount__recover(struct mount *mt)
 	int err;
 
 	mt->views->snapshots.last_position += mount__snapshots_first_position(mt);
+	mount__fence_inherit(mt);
 	EACH_HANDLE(h, mt) {
 		reopen(mt, h, &lost);
 	}

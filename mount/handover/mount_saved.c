@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_pause.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
@@ -341,6 +342,7 @@ int mount__resume(struct mount *mt)
 		err = fs_saved_check(mt->fs, fs, mt->msg);
 	if (!err) {
 		handover_state_mark_used(mt->state);
+		mount__fence_inherit(mt);
 		fs_take_over(mt->fs, fs);
 		mount__unpause(mt);
 		watch_open_files(mt);

@@ -10,6 +10,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/views/mount_views.h"
 
@@ -250,6 +251,12 @@ static int run(struct mount_channel *c, struct msg *m)
 	c->progress_ns = env_mono_ns(loop_env(c->mount->loop));
 	if (version)
 		return agree(c, version, m);
+	if (held || kept || after(c, "commit")) {
+		int err = mount__fence_admit(c->mount, c->who.pid, m);
+
+		if (err)
+			return err;
+	}
 	if (held || kept)
 		return begin(c, held ? held : kept, held != NULL, m);
 	return strcmp(c->request, "list") == 0 ? list(c) : run_on_view(c, m);

@@ -5,6 +5,7 @@
 #define RECORD_SIZE_MAX 1024u
 #define MAPPED_SIZE_MAX (1 + DIGEST_MAPPED_MAX * 2 * 9)
 #define TXNS_SIZE_MAX	((DIGEST_TXNS + 2) * 9) /* with the loss behind them */
+#define FENCED_SIZE_MAX (sizeof(struct digest_fenced) + 16) /* of each; with a share of the count */
 #define RECORDS_END	(DIGEST_SIZE_MAX - RECORD_SIZE_MAX - MAPPED_SIZE_MAX - TXNS_SIZE_MAX)
 
 void digest_load_add(struct digest_load *sum, const struct digest_load *more)
@@ -66,6 +67,34 @@ static void dec_record(struct dec *d, uint64_t now_ns, struct trace_record *r)
 		trace_wait_decode(d, &r->waits[i]);
 }
 
+static void enc_fenced(struct buf *out, const struct digest *g)
+{
+	enc_u64(out, g->fenced_count);
+	for (const struct digest_fenced *f = g->fenced; f < g->fenced + g->fenced_count; f++) {
+		enc_u64(out, f->inode);
+		enc_u64(out, f->start);
+		enc_u64(out, f->end);
+		enc_u64(out, f->pid);
+		enc_bool(out, f->flock);
+		enc_str(out, f->process);
+		enc_str(out, f->path);
+	}
+}
+
+static void dec_fenced(struct dec *d, struct digest *g)
+{
+	g->fenced_count = dec_rest(d).len ? dec_count(d, DIGEST_FENCED_MAX) : 0;
+	for (struct digest_fenced *f = g->fenced; f < g->fenced + g->fenced_count; f++) {
+		f->inode = dec_u64_max(d, INT64_MAX);
+		f->start = dec_u64_max(d, INT64_MAX);
+		f->end = dec_u64(d);
+		f->pid = dec_u32(d);
+		f->flock = dec_bool(d);
+		dec_text(d, f->process, sizeof(f->process));
+		dec_text(d, f->path, sizeof(f->path));
+	}
+}
+
 bool digest_has_txns(const struct digest *g)
 {
 	for (uint32_t i = 0; i < DIGEST_TXNS; i++)
@@ -76,7 +105,8 @@ bool digest_has_txns(const struct digest *g)
 
 void digest_encode(struct buf *out, const struct digest *g)
 {
-	bool has_txns = digest_has_txns(g) || g->lost > 0;
+	bool has_txns = digest_has_txns(g) || g->lost > 0 || g->fenced_count > 0;
+	size_t records_end = RECORDS_END - g->fenced_count * FENCED_SIZE_MAX;
 
 	enc_str(out, g->name);
 	enc_str(out, g->version);
@@ -102,7 +132,7 @@ void digest_encode(struct buf *out, const struct digest *g)
 		enc_str(out, g->dirs[i].path);
 		enc_load(out, &g->dirs[i].load);
 	}
-	for (uint32_t i = 0; i < g->record_count && out->len < RECORDS_END; i++) {
+	for (uint32_t i = 0; i < g->record_count && out->len < records_end; i++) {
 		enc_bool(out, true);
 		enc_record(out, &g->records[i]);
 	}
@@ -115,10 +145,12 @@ void digest_encode(struct buf *out, const struct digest *g)
 	}
 	for (uint32_t i = 0; i < DIGEST_TXNS && has_txns; i++)
 		enc_u64(out, g->txns[i]);
-	if (g->lost > 0) {
+	if (g->lost > 0 || g->fenced_count > 0)
 		enc_u64(out, g->lost);
+	if (g->lost > 0)
 		enc_u64(out, g->lost_age_ns);
-	}
+	if (g->fenced_count > 0)
+		enc_fenced(out, g);
 }
 
 /* Later versions may append fields. */
@@ -167,5 +199,6 @@ int digest_decode(struct slice in, struct digest *out)
 		out->txns[i] = has_txns ? dec_u64_max(&d, INT64_MAX) : 0;
 	out->lost = dec_rest(&d).len ? dec_u64_max(&d, INT64_MAX) : 0;
 	out->lost_age_ns = out->lost ? dec_u64_max(&d, INT64_MAX) : 0;
+	dec_fenced(&d, out);
 	return in.len > DIGEST_SIZE_MAX ? ERR_PROTO : d.err;
 }

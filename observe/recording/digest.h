@@ -8,6 +8,7 @@
 #define DIGEST_CALLS_MAX   48u
 #define DIGEST_DIRS_MAX	   16u
 #define DIGEST_MAPPED_MAX  16u
+#define DIGEST_FENCED_MAX  16u
 #define DIGEST_RUNNING_MAX 32u
 #define DIGEST_BUSY_NS	   NS_PER_S /* between two digests */
 #define DIGEST_IDLE_NS	   (10 * NS_PER_S)
@@ -66,6 +67,13 @@ struct digest {
 	uint64_t txns[DIGEST_TXNS]; /* of `paxfs txn` */
 	/* Changes that it has dropped, and how long ago. The age stays 0 while it is read-only. */
 	uint64_t lost, lost_age_ns;
+	uint32_t fenced_count;
+	struct digest_fenced { /* a process that has lost locks, with one of them */
+		uint64_t inode, start, end;
+		uint32_t pid; /* 0: unknown */
+		bool flock;
+		char process[16], path[TRACE_PATH_SIZE];
+	} fenced[DIGEST_FENCED_MAX];
 };
 
 bool digest_has_txns(const struct digest *g); /* the mount has begun one */

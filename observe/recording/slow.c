@@ -77,7 +77,7 @@ static void put_number(json_t *o, const char *field, uint64_t v)
 	json_object_set_new(o, field, json_integer((json_int_t)(v & INT64_MAX)));
 }
 
-static void put_name(json_t *o, const char *field, const char name[TRACE_PATH_SIZE])
+static void put_name(json_t *o, const char *field, const char *name)
 {
 	char text[UTF8_ESCAPED_SIZE(TRACE_PATH_SIZE)];
 
@@ -202,6 +202,25 @@ static json_t *txns_json(const struct digest *g)
 	return o;
 }
 
+static json_t *fenced_json(const struct digest *g)
+{
+	json_t *list = json_array();
+
+	for (const struct digest_fenced *f = g->fenced; f < g->fenced + g->fenced_count; f++) {
+		json_t *o = json_pack("{s:b}", "flock", f->flock);
+
+		put_number(o, "pid", f->pid);
+		put_name(o, "process", f->process);
+		put_name(o, "path", f->path);
+		put_number(o, "inode", f->inode);
+		put_number(o, "start", f->start);
+		if (f->end <= INT64_MAX)
+			put_number(o, "end", f->end);
+		json_array_append_new(list, o);
+	}
+	return list;
+}
+
 json_t *slow_mount_json(const struct digest *g, uint64_t age_ns, bool tables)
 {
 	static const char *const names[DIGEST_CACHES] = {"inodes", "inode_bytes", "lease_objects",
@@ -214,6 +233,8 @@ json_t *slow_mount_json(const struct digest *g, uint64_t age_ns, bool tables)
 	json_object_set_new(o, "caches", caches);
 	if (digest_has_txns(g))
 		json_object_set_new(o, "transactions", txns_json(g));
+	if (tables && g->fenced_count > 0)
+		json_object_set_new(o, "fenced", fenced_json(g));
 	json_object_set_new(o, "version", json_string(g->version));
 	json_object_set_new(o, "age_seconds", json_real(metric_seconds(age_ns)));
 	json_object_set_new(o, "ended", json_boolean(g->ended));

@@ -233,6 +233,7 @@ test_a_thread_outlives_its_server() {
 		answer_is EIO
 		until_true 10 gone "$old"
 		hear ok unmap a
+		ask close a # until then, it may create no file
 	done
 	rm "$PAXFS_CRASH_FILE"
 	player_end

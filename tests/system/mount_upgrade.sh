@@ -295,7 +295,8 @@ test_a_session_that_ends_meanwhile_fences_locked_files() {
 	wait "$COMMAND"
 	hear EIO write a 0 late
 	hear EIO write a 0 late
-	hear ok write b 0 free
+	hear EIO write b 0 free
+	echo other >"$MNT2/free"
 	until_true 10 eval '! ask peek a 4'
 	wait "$PLAYER" || is "$(kill -l $?)" BUS
 	is "$(<"$MNT/fenced")" ........

@@ -99,13 +99,16 @@ test_a_lost_lock_is_told_once() {
 	hear ok "lock e r"
 	"$PAXFS" clients --evict "$(session_id "$MNT2")"
 	hear EIO "write a 0 stolen" # what would be written under a lock that is none
-	hear ok "write c 0 fine"
-	hear ok "write b 10 b"  # has no lock
-	hear "ok 0123456789b" "read a 0 100" # once
+	hear EIO "write c 0 guarded"
+	hear "ok 0123456789" "read b 0 100" # has no lock
+	hear "ok 0123456789" "read a 0 100" # once
 	hear EIO "flock d u"
 	hear ok "flock d x"
 	hear ok "flock d u"
 	hear EIO "read e 0 1"
+	hear ok "lock e u"
+	hear EIO "write e 0 e" # one lost lock is left
+	hear ok "lock a u"
 	hear "ok" "write e 0 e"
 	hear ok "lock a w" # and it can be had again
 	hear ok "write a 0 X"
@@ -134,6 +137,8 @@ test_frozen_for_too_long() {
 	hear EIO "read a 0 3"
 	hear "ok new" "read a 0 3"
 	hear EIO "lock b w"
+	hear ok "lock a u"
+	hear ok "lock b u"
 	hear ok "lock b w"
 	hear ok "write b 0 mine"
 	until_true 60 lines_are $((was + 1)) # from now on the mount holds its deleted files again

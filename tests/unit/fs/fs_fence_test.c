@@ -43,7 +43,8 @@ static void begin(struct fsx_mount *m, bool cache_close)
 	adopted = judged = 0;
 	caller = HOLDER;
 	program = fiber_self();
-	here = fsx_mount_with(m->x, &(struct fs_options){.fence = &fence, .cache_close = cache_close});
+	here = fsx_mount_with(m->x,
+			      &(struct fs_options){.fence = &fence, .cache_close = cache_close});
 	locked = fsc_open(here, fsc_file(m, FS_ROOT_INO, "lock", ""), RDWR);
 }
 
@@ -154,7 +155,8 @@ FSC_CASE(a_lock_is_lost_before_its_answer)
 	end();
 }
 
-static struct fs_file *gather(struct fsx_mount *m, const char *name, uint32_t first, uint32_t second)
+static struct fs_file *gather(struct fsx_mount *m, const char *name, uint32_t first,
+			      uint32_t second)
 {
 	struct fs_file *f = fsc_open(here, fsc_file(m, FS_ROOT_INO, name, "old"), RDWR);
 

@@ -261,7 +261,34 @@ static void a_path_ends_where_memory_or_room_does(void)
 	CHECK_CONTAINS(path, "n.../c");
 }
 
+static void fenced_processes_fit_a_full_digest(void)
+{
+	static struct digest got;
+	struct buf b = BUF_INIT;
+
+	digest.record_count = DIGEST_RUNNING_MAX + TRACE_KEPT;
+	for (uint32_t i = 0; i < digest.record_count; i++) {
+		memset(digest.records[i].path, 'r', TRACE_PATH_SIZE - 1);
+		digest.records[i].wait_count = TRACE_WAITS_MAX;
+	}
+	for (; digest.fenced_count < DIGEST_FENCED_MAX; digest.fenced_count++) {
+		struct digest_fenced *f = &digest.fenced[digest.fenced_count];
+
+		f->pid = 100 + digest.fenced_count;
+		memset(f->path, 'f', TRACE_PATH_SIZE - 1);
+	}
+	for (digest.lost = 0; digest.lost < 2; digest.lost++) {
+		digest_encode(&b, &digest);
+		CHECK_OK(digest_decode(buf_slice(&b), &got));
+		CHECK_U64_EQ(got.lost, digest.lost);
+		CHECK_U64_EQ(got.fenced_count, DIGEST_FENCED_MAX);
+		CHECK_U64_EQ(got.fenced[DIGEST_FENCED_MAX - 1].pid, 100 + DIGEST_FENCED_MAX - 1);
+		buf_release(&b);
+	}
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST_WITH(setup, teardown, fenced_processes_fit_a_full_digest),
 	CHECK_TEST_WITH(setup, teardown, the_newest_digest_counts),
 	CHECK_TEST_WITH(setup, teardown, nobody_displaces_a_living_mount),
 	CHECK_TEST_WITH(setup, teardown, one_pass_leaves_room_for_others),

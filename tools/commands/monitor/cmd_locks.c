@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "fs/lock/lock_list.h"
+#include "observe/recording/calls.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 #include "tools/cli/mounted.h"
@@ -15,13 +16,15 @@
 #include "tools/output/table.h"
 
 #define RELEASE_NS (2 * NS_PER_S) /* a living mount releases a claim sooner */
+#define REPORT_NS  NS_PER_S	  /* for a node to pass on the reports of mounts */
 
 static const char help[] =
 	"usage: paxfs locks [MNT] [-o json]\n\n"
 	"Lists all locks of the store, over all its mounts, and the processes that wait\n"
 	"for them. MNT is a mount of the store. The command reads all file names, so it\n"
 	"takes long in a large store. It also lists the claims of mounts with\n"
-	"cache=fsync; a claim is stuck if its mount does not release it.\n\n";
+	"cache=fsync; a claim is stuck if its mount does not release it. A process\n"
+	"whose lock is shown as lost can change no file: restart it.\n\n";
 
 struct listing {
 	struct cli_session *s;
@@ -114,6 +117,63 @@ static void show_claim(void *ctx, const struct fs_listed_claim *c, fs_ino ino, c
 		  CELLS("claim", "exclusive", c->stuck ? "stuck" : "held", "-", "-",
 			CELL_NUMBER(c->session), client_of(k, c->session), ""),
 		  path[0] ? path : CELL("place %04x", c->place));
+}
+
+static uint64_t integer_of(const json_t *o, const char *field)
+{
+	const json_t *value = json_object_get(o, field);
+
+	return value ? (uint64_t)json_integer_value(value) : UINT64_MAX;
+}
+
+static void show_lost(struct listing *k, const json_t *mount, const json_t *lost)
+{
+	struct fs_lock l = {.kind = calls_flag(lost, "flock") ? FS_LOCK_FLOCK : FS_LOCK_POSIX,
+			    .pid = (uint32_t)integer_of(lost, "pid"),
+			    .start = integer_of(lost, "start"),
+			    .end = integer_of(lost, "end"),
+			    .session = integer_of(mount, "session")};
+	struct fs_lock_item it = {integer_of(lost, "inode"), calls_text(lost, "path"), &l, false};
+	char *file;
+
+	if (it.path[0] != '/') /* the mount has forgotten the name */
+		it.path = "";
+	if (k->json) {
+		json_t *o = add_json(k, &it, client_of(k, l.session));
+
+		json_put_text(o, "mode", "none");
+		json_put_text(o, "process", calls_text(lost, "process"));
+		json_object_set_new(o, "lost", json_true());
+		return;
+	}
+	file = mem_must_printf("%s (restart %s)", it.path[0] ? it.path : CELL("inode %" PRIu64, it.ino),
+			       l.pid ? calls_text(lost, "process") : "its holder");
+	print_row(k,
+		  CELLS(kind_text(&l), "none", "lost", "-", l.pid ? CELL_NUMBER(l.pid) : "-",
+			CELL_NUMBER(l.session), client_of(k, l.session), ""),
+		  file);
+	mem_free(file);
+}
+
+/* The store has no record of a lost lock. Each mount reports its own to some node. */
+static int list_lost(struct listing *k)
+{
+	struct cli_session *s = k->s;
+	struct topic_way way = {loop_env(s->loop), s->transport, kv_client_layout(s->client), REPORT_NS};
+	struct topic_answers answers = {0};
+	int err = topic_ask(&way, "mounts", &answers);
+	json_t *mounts = err ? NULL : calls_newest_mounts(&answers), *mount, *lost;
+	size_t i, j;
+
+	json_array_foreach(mounts, i, mount) {
+		if (!sessions_find(&k->sessions, integer_of(mount, "session")))
+			continue;
+		json_array_foreach(json_object_get(mount, "fenced"), j, lost)
+			show_lost(k, mount, lost);
+	}
+	json_decref(mounts);
+	topic_answers_release(&answers);
+	return err;
 }
 
 static void take_claim(void *ctx, const struct txn_claim *c, bool wanted)
@@ -224,6 +284,8 @@ static int run(struct cli_session *s, void *ctx)
 	(void)ctx;
 	if (!err && s->options->json)
 		k.json = json_array();
+	if (!err)
+		err = list_lost(&k);
 	if (!err)
 		err = list(&k);
 	if (!err && k.json)

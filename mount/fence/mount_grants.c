@@ -1,0 +1,206 @@
+/* Notes in the shared state who has opened and locked each file. */
+#include <linux/fuse.h>
+
+#include "base/check.h"
+#include "base/err.h"
+#include "base/logger.h"
+#include "base/mem.h"
+#include "mount/fence/lineage.h"
+#include "mount/fence/mount_fence.h"
+#include "mount/pages/mount_pages.h"
+
+/* A server of 0.5.0 notes only a mark. Such a grant has the `fh` as its owner. */
+#define KIND_UNKNOWN 0u
+
+/* ---- processes and open files ---- */
+
+uint32_t mount__fence_caller(const struct mount_request *r)
+{
+	return r->mount->own_proc ? ((const struct fuse_in_header *)r->buf.mem)->pid : 0;
+}
+
+static uint64_t identify_caller(void)
+{
+	const struct mount_request *r = mount__request();
+	uint32_t thread = mount__fence_caller(r);
+
+	return lineage_identify((pid_t)thread,
+				&r->mount->fence->processes[thread % MOUNT_FENCE_THREADS]);
+}
+
+/* A server of 0.5.0 leaves `process` as it was when it uses an entry again. */
+static uint64_t seal_of(const struct mount_handle *h)
+{
+	return (h->shared->opener % (UINT64_MAX >> LINEAGE_ID_BITS) + 1) << LINEAGE_ID_BITS;
+}
+
+uint64_t mount__fence_opener(const struct mount_handle *h)
+{
+	uint64_t id = h->shared->process ^ seal_of(h);
+
+	return id >> LINEAGE_ID_BITS ? 0 : id;
+}
+
+uint64_t mount__fence_file(const struct mount_handle *h)
+{
+	CHECK(h->fh <= UINT32_MAX);
+	return h->shared->opener << 32 | h->fh;
+}
+
+static const struct mount_handle *handle_of(uint64_t fh)
+{
+	const struct mount_handle *h = mount__handle(mount__request()->mount, fh);
+
+	CHECK(h);
+	return h;
+}
+
+static struct fs_grant grant_through(const struct mount_handle *h)
+{
+	return (struct fs_grant){.ino = h->shared->node,
+				 .file = mount__fence_file(h),
+				 .opener = mount__fence_opener(h)};
+}
+
+/* ---- operations ---- */
+
+void mount__fence_opened(uint64_t fh)
+{
+	const struct mount_handle *h = handle_of(fh);
+
+	h->shared->process = identify_caller() | seal_of(h);
+}
+
+void mount__fence_locked(uint64_t fh, uint64_t session, const struct fs_lock *lock)
+{
+	struct mount *mt = mount__request()->mount;
+	struct fs_grant who = grant_through(handle_of(fh));
+
+	CHECK(!mount__view());
+	if (mt->cfg->options->file_fence)
+		return;
+	who.locker = identify_caller();
+	fs_fence_locked(mt->fs, session, lock, &who);
+}
+
+void mount__fence_closed(uint64_t fh, enum fs_grant_state state)
+{
+	const struct mount_handle *h = handle_of(fh);
+
+	fs_fence_closed(&mount__request()->mount->fence->table, h->shared->node,
+			mount__fence_file(h), state);
+}
+
+void mount__fence_purge(fuse_req_t req, fs_ino ino)
+{
+	struct mount *mt = fuse_req_userdata(req);
+
+	if (mount__view() || !fs_fence_has_lost(&mt->fence->table, ino))
+		return;
+	(void)fs_flush_all(mount__fs_of(req));
+	for (const struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;) {
+		uint64_t node = h->shared->node;
+		struct mount_pages *p;
+
+		if (mount__fence_judge_mapper(mt, h) != ERR_LOCK_LOST)
+			continue;
+		p = mount__pages_of(mt, node);
+		if (!p || (!p->inode->filled && p->asked == p->done))
+			continue;
+		p->flush = true;
+		(void)mount__pages_refresh(mt, node);
+	}
+}
+
+void mount__fence_unlocked(fuse_req_t req, uint64_t fh, const struct fs_lock *range)
+{
+	struct fs_lock mark = {
+		.kind = KIND_UNKNOWN, .owner = fh, .start = range->start, .end = range->end};
+	fs_ino ino = handle_of(fh)->shared->node;
+
+	mount__fence_purge(req, ino);
+	fs_fence_unlocked(mount__fs(req), ino, range);
+	fs_fence_unlocked(mount__fs(req), ino, &mark);
+}
+
+/* ---- the table's memory ---- */
+
+/* Its RELEASE was in flight at a crash, or a server of 0.5.0 has served in between. */
+static bool is_outdated(const struct mount *mt, const struct fs_grant *g)
+{
+	const struct mount_handle *h = mount__handle(mt, (uint32_t)g->file);
+
+	return !h || mount__fence_file(h) != g->file ||
+	       (g->state == FS_GRANT_HELD && !h->shared->marked);
+}
+
+static void adopt_grants(struct mount_fence *f)
+{
+	struct fs_grant *all = f->mount->state->chunks[f->chunks++]->grants;
+
+	for (struct fs_grant *g = all; g < all + HANDOVER_CHUNK_GRANTS; g++) {
+		if (g->state != FS_GRANT_FREE && is_outdated(f->mount, g))
+			g->state = FS_GRANT_FREE;
+		fs_fence_adopt(&f->table, g);
+	}
+}
+
+static void grow(struct fs_fence *x)
+{
+	struct mount_fence *f = container_of(x, struct mount_fence, table);
+	struct handover_state *state = f->mount->state;
+
+	while (LIST_EMPTY(&x->free)) {
+		if (f->chunks == state->chunk_count && handover_state_grow(state) != 0)
+			logger_die("out of memory for a lock");
+		adopt_grants(f);
+	}
+}
+
+static void add_bare_marks(struct fs_fence *x)
+{
+	const struct mount *mt = container_of(x, struct mount_fence, table)->mount;
+
+	for (const struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;) {
+		struct fs_grant g = grant_through(h);
+
+		g.kind = KIND_UNKNOWN;
+		g.owner = h->fh;
+		g.end = UINT64_MAX;
+		g.state = FS_GRANT_LOST;
+		if (h->shared->marked == HANDOVER_MARK_BARE)
+			fs_fence_add(x, &g);
+	}
+}
+
+static uint32_t running_caller(struct fs_fence *x)
+{
+	(void)x;
+	return mount__fence_caller(mount__request());
+}
+
+void mount__fence_new(struct mount *mt)
+{
+	static const struct fs_fence_ops ops = {grow, add_bare_marks, running_caller,
+						mount__fence_judge};
+
+	mt->fence = mem_must_alloc(sizeof(*mt->fence));
+	mt->fence->table.ops = &ops;
+	mt->fence->mount = mt;
+}
+
+void mount__fence_inherit(struct mount *mt)
+{
+	if (mt->cfg->options->file_fence)
+		return;
+	while (mt->fence->chunks < mt->state->chunk_count)
+		adopt_grants(mt->fence);
+	if (mt->after_crash)
+		fs_fence_raise(&mt->fence->table);
+}
+
+void mount__fence_free(struct mount *mt)
+{
+	fs_fence_release(&mt->fence->table);
+	mem_free(mt->fence);
+}

@@ -1,5 +1,6 @@
 /* The source of snapshot transfers: readers of the engine, one chunk a call, on the background
  * thread. */
+#include "base/check.h"
 #include "base/err.h"
 #include "base/failpoint.h"
 #include "base/logger.h"
@@ -303,10 +304,11 @@ static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 	if (err == ERR_NOT_FOUND && q->chunk != KV_SNAPSHOT_NO_MORE && g && q->transfer != 0 &&
 	    q->transfer == g->transfer.evicted)
 		g->transfer.has_slow_receiver = true;
-	if (err == ERR_INVAL && q->chunk == KV_SNAPSHOT_NO_MORE)
+	if (s && err == ERR_INVAL && q->chunk == KV_SNAPSHOT_NO_MORE)
 		source_end(s);
 	if (err)
 		return err;
+	CHECK(s != NULL);
 	FAILPOINT_IF(q->chunk > 0 && learns(s->group, peer), learner_served);
 	s->gap_ns = s->used_ns ? env_mono_ns(n->env) - s->used_ns : 0;
 	s->used_ns = env_mono_ns(n->env);

@@ -43,6 +43,7 @@ enum kv_level_source {
 	X(SPACE_VERDICTS, 5, EPOCH, "overwrites in a full store", false)                           \
 	X(KEPT_COPIES, 6, PROGRAM, "discarding a copy", false)                                     \
 	X(FILE_COPIES, 6, MARK, "restoring small files at a start", false)                         \
+	X(SCRUB_RESULTS, 6, EPOCH, "findings of the last scrub", false)                            \
 	X(HISTORIES, 6, EPOCH, "detection of forked histories", true)
 
 #define X(name, level, source, text, advertised) KV_FEATURE_##name,

@@ -24,6 +24,30 @@ static uint32_t node_decode(struct dec *d)
 
 /* ---- the record ---- */
 
+static void notes_encode(struct buf *out, const struct kv_scrub_note *notes, uint32_t count)
+{
+	enc_u64(out, count);
+	for (const struct kv_scrub_note *n = notes; n < notes + count; n++) {
+		enc_u64(out, n->node);
+		enc_u64(out, n->fault);
+		enc_u64(out, n->outcome);
+		enc_bool(out, n->stopped);
+	}
+}
+
+static uint32_t notes_decode(struct dec *d, struct kv_scrub_note notes[KV_SCRUB_NOTES_MAX])
+{
+	uint32_t count = dec_count(d, KV_SCRUB_NOTES_MAX);
+
+	for (struct kv_scrub_note *n = notes; n < notes + count; n++) {
+		n->node = node_decode(d);
+		n->fault = (enum kv_scrub_fault)dec_u64_max(d, KV_SCRUB_DISPUTED);
+		n->outcome = (enum kv_scrub_outcome)dec_u64_max(d, KV_SCRUB_REPAIRED);
+		n->stopped = dec_bool(d);
+	}
+	return count;
+}
+
 void kv_scrub_encode(struct buf *out, const struct kv_scrub *s)
 {
 	enc_u64(out, s->number);
@@ -34,13 +58,7 @@ void kv_scrub_encode(struct buf *out, const struct kv_scrub *s)
 	enc_u64(out, s->bytes);
 	place_encode(out, &s->at);
 	enc_u64(out, s->suspect);
-	enc_u64(out, s->note_count);
-	for (const struct kv_scrub_note *n = s->notes; n < s->notes + s->note_count; n++) {
-		enc_u64(out, n->node);
-		enc_u64(out, n->fault);
-		enc_u64(out, n->outcome);
-		enc_bool(out, n->stopped);
-	}
+	notes_encode(out, s->notes, s->note_count);
 }
 
 void kv_scrub_decode(struct dec *d, struct kv_scrub *out)
@@ -53,13 +71,25 @@ void kv_scrub_decode(struct dec *d, struct kv_scrub *out)
 	out->bytes = dec_u64(d);
 	place_decode(d, &out->at);
 	out->suspect = node_decode(d);
-	out->note_count = dec_count(d, KV_SCRUB_NOTES_MAX);
-	for (struct kv_scrub_note *n = out->notes; n < out->notes + out->note_count; n++) {
-		n->node = node_decode(d);
-		n->fault = (enum kv_scrub_fault)dec_u64_max(d, KV_SCRUB_DISPUTED);
-		n->outcome = (enum kv_scrub_outcome)dec_u64_max(d, KV_SCRUB_REPAIRED);
-		n->stopped = dec_bool(d);
-	}
+	out->note_count = notes_decode(d, out->notes);
+}
+
+void kv_scrub_answer_encode(struct buf *out, uint32_t group, const struct kv_scrub *s)
+{
+	struct kv_scrub last = {.number = s->number - 1,
+				.first_ns = s->first_ns,
+				.ended_ns = s->ended_ns,
+				.complete_ns = s->complete_ns,
+				.bytes = s->last.bytes,
+				.note_count = s->last.note_count};
+
+	enc_u64(out, group);
+	kv_scrub_encode(out, s);
+	if (!s->last.known)
+		return;
+	memcpy(last.notes, s->last.notes, sizeof(last.notes));
+	enc_u64(out, group);
+	kv_scrub_encode(out, &last);
 }
 
 bool kv_scrub_note_is_damage(const struct kv_scrub_note *n)
@@ -106,10 +136,32 @@ void kv_scrub_command_encode(struct buf *out, const struct kv_scrub_command *c)
 	kv_scrub_encode(out, &c->record);
 	enc_u64(out, c->limit);
 	enc_u64(out, c->stop);
-	if (c->counts || c->record.witnesses.count > 0)
+	if (c->counts || c->record.witnesses.count > 0 || c->record.last.known)
 		enc_bool(out, c->counts);
 	for (uint32_t i = 0; i < c->record.witnesses.count; i++)
 		enc_u64(out, c->record.witnesses.nodes[i]);
+	if (!c->record.last.known)
+		return;
+	enc_u64(out, 0); /* no node has this id, so it ends the witnesses */
+	enc_u64(out, c->record.last.bytes);
+	notes_encode(out, c->record.last.notes, c->record.last.note_count);
+}
+
+static void tail_decode(struct dec *d, struct kv_scrub *out)
+{
+	while (!d->err && dec_rest(d).len > 0 && !out->last.known) {
+		uint32_t node = node_decode(d);
+
+		if (node == 0) {
+			out->last.known = true;
+			out->last.bytes = dec_u64(d);
+			out->last.note_count = notes_decode(d, out->last.notes);
+		} else if (out->witnesses.count < GROUP_REPLICAS_MAX) {
+			out->witnesses.nodes[out->witnesses.count++] = node;
+		} else {
+			dec_fail(d);
+		}
+	}
 }
 
 int kv_scrub_command_decode(struct slice in, struct kv_scrub_command *out)
@@ -125,8 +177,7 @@ int kv_scrub_command_decode(struct slice in, struct kv_scrub_command *out)
 	out->limit = dec_u64(&d);
 	out->stop = node_decode(&d);
 	out->counts = dec_rest(&d).len > 0 && dec_bool(&d);
-	while (dec_rest(&d).len > 0 && out->record.witnesses.count < GROUP_REPLICAS_MAX)
-		out->record.witnesses.nodes[out->record.witnesses.count++] = node_decode(&d);
+	tail_decode(&d, &out->record);
 	return dec_end(&d);
 }
 

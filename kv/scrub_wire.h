@@ -42,6 +42,13 @@ struct kv_scrub_witnesses { /* level 5: the members when an open dispute began *
 	uint32_t nodes[GROUP_REPLICAS_MAX];
 };
 
+struct kv_scrub_result { /* level 6: while a scrub runs, what the one before it found */
+	bool known;
+	uint64_t bytes;
+	uint32_t note_count;
+	struct kv_scrub_note notes[KV_SCRUB_NOTES_MAX];
+};
+
 struct kv_scrub { /* zeros: there never was one. Times are of the leaders' wall clocks */
 	uint64_t number; /* of the one that runs, or ran last */
 	bool running;
@@ -54,9 +61,13 @@ struct kv_scrub { /* zeros: there never was one. Times are of the leaders' wall 
 	uint32_t note_count;
 	struct kv_scrub_note notes[KV_SCRUB_NOTES_MAX];
 	struct kv_scrub_witnesses witnesses; /* encoded only in the command */
+	struct kv_scrub_result last;	     /* likewise */
 };
 void kv_scrub_encode(struct buf *out, const struct kv_scrub *s);
 void kv_scrub_decode(struct dec *d, struct kv_scrub *out);
+/* A group's part of the answer to KV_SCRUB: @s, and then s->last as the record of an ended scrub.
+ * Released commands skip the second record, because its number is lower. */
+void kv_scrub_answer_encode(struct buf *out, uint32_t group, const struct kv_scrub *s);
 bool kv_scrub_note_is_damage(const struct kv_scrub_note *n); /* that is not known to be repaired */
 bool kv_scrub_note_is_kept(const struct kv_scrub_note *n);   /* it is outvoted, but not replaced */
 uint32_t kv_scrub_damaged(const struct kv_scrub *s);	     /* a node with such damage; or 0 */

@@ -84,6 +84,15 @@ static bool is_due(const struct kv_scrubber *s, const struct kv_scrubber_facts *
 	return wait > 0 && f->wall_ns - r->ended_ns >= wait;
 }
 
+static void remember(struct kv_scrub_result *last, const struct kv_scrub *ended)
+{
+	CHECK(!ended->running);
+	last->known = ended->number > 0;
+	last->bytes = ended->bytes;
+	last->note_count = ended->note_count;
+	memcpy(last->notes, ended->notes, sizeof(last->notes));
+}
+
 static void begin(struct kv_scrub *r, uint64_t wall_ns)
 {
 	*r = (struct kv_scrub){.number = r->number + 1,
@@ -103,6 +112,7 @@ static void end(struct kv_scrub *r, uint64_t wall_ns)
 		complete &= r->notes[i].fault != KV_SCRUB_ABSENT;
 	r->running = false;
 	r->suspect = 0;
+	r->last = (struct kv_scrub_result){0};
 	r->ended_ns = wall_ns;
 	if (complete)
 		r->complete_ns = wall_ns;
@@ -435,6 +445,8 @@ const struct kv_scrub_command *kv_scrubber_tick(struct kv_scrubber *s,
 	if (s->record.running || !is_due(s, f))
 		return issue(s, f, false);
 	begin(&s->next.record, f->wall_ns);
+	if (kv_has(f->status->level, KV_FEATURE_SCRUB_RESULTS))
+		remember(&s->next.record.last, &s->record);
 	s->narrowed = 0;
 	return issue(s, f, true);
 }

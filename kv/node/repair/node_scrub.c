@@ -442,8 +442,7 @@ void kv__scrub_request(struct kv_node *n, const struct kv_caller *c, struct slic
 
 		if (!g->scrub.scrubber || !kv_replica_serving(g->replica))
 			continue;
-		enc_u64(&b, g->id);
-		kv_scrub_encode(&b, &g->scrub.scrubber->record);
+		kv_scrub_answer_encode(&b, g->id, &g->scrub.scrubber->record);
 	}
 	buf_must(&b);
 	kv__answer(n, c, err, 0, buf_slice(&b));

@@ -26,6 +26,7 @@ static const char epilog[] =
 
 struct scrubbed { /* a group */
 	struct kv_scrub record;
+	struct kv_scrub ended; /* the newest record of an ended scrub */
 	bool known;	 /* a leader has told the record */
 	bool led;	 /* in the last round */
 	uint64_t number; /* of the scrub that this command wants; 0: not chosen yet */
@@ -49,7 +50,9 @@ static void take_answer(struct scrubbing *x, struct slice answer, bool starts)
 		struct kv_scrub r;
 
 		kv_scrub_decode(&d, &r);
-		if (d.err || r.number < g->record.number) /* of a deposed leader */
+		if (!d.err && !r.running && r.number >= g->ended.number)
+			g->ended = r;
+		if (d.err || r.number < g->record.number) /* of the last scrub, or a deposed leader */
 			continue;
 		g->record = r;
 		g->known = g->led = true;
@@ -88,25 +91,49 @@ static void ask(struct steering *s)
 	mem_free(addresses);
 }
 
-/* A scrub begins without the notes of the one before, whose damage it has yet to find again. */
+/* --wait tells of the scrub that it has waited for, even if the next one has begun. */
+static const struct kv_scrub *shown(const struct steering *s, const struct scrubbed *g)
+{
+	return s->waits && g->number && g->ended.number >= g->number ? &g->ended : &g->record;
+}
+
+/* Below level 6, a running scrub tells only one damaged node of the last, and whether it missed any. */
+static bool lacks_last(const struct steering *s, const struct scrubbed *g)
+{
+	return shown(s, g)->running && g->ended.number + 1 != g->record.number;
+}
+
+/* Has @r a finding about @node that replaces an older one? A missed check clears no damage. */
+static bool has_judged(const struct kv_scrub *r, uint32_t node, bool was_damaged)
+{
+	for (const struct kv_scrub_note *n = r->notes; n < r->notes + r->note_count; n++)
+		if (n->node == node)
+			return !was_damaged || n->fault != KV_SCRUB_ABSENT;
+	return false;
+}
+
 static bool hides_damage(const struct kv_scrub *r)
 {
-	for (uint32_t i = 0; i < r->note_count; i++)
-		if (r->notes[i].node == r->suspect)
-			return false;
-	return r->suspect != 0;
+	return r->suspect != 0 && !has_judged(r, r->suspect, true);
 }
 
-static bool hides_findings(const struct kv_scrub *r)
+static bool hides_a_miss(const struct kv_scrub *r)
 {
-	return hides_damage(r) || (r->complete_ns != r->ended_ns && r->note_count == 0);
+	for (uint32_t i = 0; i < r->note_count; i++)
+		if (r->notes[i].fault == KV_SCRUB_ABSENT)
+			return false;
+	return r->complete_ns != r->ended_ns;
 }
 
+/* If --wait cannot learn what its scrub left open, it waits for the next one, but for no third. */
 static bool is_settled(const struct steering *s, const struct scrubbed *g)
 {
-	return g->known && g->record.number >= g->number &&
-	       !(s->waits && g->record.running &&
-		 (g->record.number == g->number || hides_findings(&g->record)));
+	const struct kv_scrub *r = shown(s, g);
+	bool left_open = r->suspect != 0 || r->complete_ns != r->ended_ns;
+
+	if (!g->known || r->number < g->number)
+		return false;
+	return !s->waits || !r->running || r->number > g->number + left_open;
 }
 
 static void tell_repairs(const struct kv_scrub *r, uint32_t group, struct msg *text)
@@ -127,7 +154,7 @@ static int look(struct steering *s, struct msg *text)
 	ask(s);
 	for (const struct scrubbed *g = x->groups; g < x->groups + x->count; g++) {
 		settled += is_settled(s, g);
-		bytes += g->record.number >= g->number ? g->record.bytes : 0;
+		bytes += g->record.number >= g->number ? shown(s, g)->bytes : 0;
 		if (g->led && !is_settled(s, g) && g->record.running)
 			x->led_ns = now;
 	}
@@ -162,7 +189,8 @@ static const char *time_text(uint64_t wall_ns, char out[32])
 	return out;
 }
 
-static json_t *note_json(const struct kv_scrub_note *n, uint32_t group, bool prints, struct sums *sum)
+static json_t *note_json(const struct kv_scrub_note *n, uint32_t group, bool of_last, bool prints,
+			 struct sums *sum)
 {
 	static const char *const faults[] = {"unchecked", "unreadable", "diverged", "disputed"};
 	static const char *const outcomes[] = {"unrepaired", "repairing", "repairing", "repaired"};
@@ -178,17 +206,20 @@ static json_t *note_json(const struct kv_scrub_note *n, uint32_t group, bool pri
 	if (!missed)
 		msg_add(&line, ": %s",
 			n->outcome == KV_SCRUB_LEFT ? "NOT repaired" : outcomes[n->outcome]);
+	if (of_last)
+		msg_add(&line, " (last scrub)");
 	if (prints)
 		status_wrapped(stdout, line.text, 2);
-	return json_pack("{s:i, s:i, s:s, s:s?}", "group", (int)group, "node", (int)n->node, "fault",
-			 faults[n->fault], "outcome", missed ? NULL : outcomes[n->outcome]);
+	return json_pack("{s:i, s:i, s:s, s:s?, s:o*}", "group", (int)group, "node", (int)n->node,
+			 "fault", faults[n->fault], "outcome", missed ? NULL : outcomes[n->outcome],
+			 "last_scrub", of_last ? json_true() : NULL);
 }
 
-static const char *state_name(const struct scrubbed *g)
+static const char *state_name(const struct scrubbed *g, const struct kv_scrub *r)
 {
 	if (!g->known)
 		return "unknown";
-	return g->record.running ? "running" : g->record.number ? "done" : "never";
+	return r->running ? "running" : r->number ? "done" : "never";
 }
 
 static json_t *list_groups(const struct steering *s, struct sums *sum)
@@ -203,24 +234,42 @@ static json_t *list_groups(const struct steering *s, struct sums *sum)
 		table_head(stdout, &table);
 	for (uint32_t i = 0; i < x->count; i++) {
 		const struct scrubbed *g = &x->groups[i];
+		const struct kv_scrub *r = shown(s, g);
 		char when[32];
-		const char *complete = time_text(g->record.complete_ns, when);
+		const char *complete = time_text(r->complete_ns, when);
 
-		sum->bytes += g->record.bytes;
-		sum->running += g->record.running;
-		sum->suspects += hides_damage(&g->record);
+		sum->bytes += r->bytes;
+		sum->running += r->running;
+		sum->suspects += lacks_last(s, g) && hides_damage(r);
+		sum->missed += lacks_last(s, g) && hides_a_miss(r);
 		sum->never += g->record.number == 0;
 		sum->unsettled += !is_settled(s, g);
 		if (prints)
 			table_row(stdout, &table,
-				  CELLS(CELL_NUMBER(i), state_name(g), CELL_SIZE(g->record.bytes),
+				  CELLS(CELL_NUMBER(i), state_name(g, r), CELL_SIZE(r->bytes),
 					complete ? complete : "-"));
 		json_array_append_new(list, json_pack("{s:i, s:s, s:I, s:s?}", "group", (int)i, "state",
-						      state_name(g), "checked_bytes",
-						      (json_int_t)g->record.bytes, "last_complete",
+						      state_name(g, r), "checked_bytes",
+						      (json_int_t)r->bytes, "last_complete",
 						      complete));
 	}
 	return list;
+}
+
+/* They count until the running scrub has judged those copies, or ends. */
+static void list_last_findings(const struct steering *s, uint32_t group, json_t *list,
+			       struct sums *sum)
+{
+	const struct scrubbing *x = s->ctx;
+	const struct scrubbed *g = &x->groups[group];
+
+	for (uint32_t i = 0; i < g->ended.note_count; i++) {
+		const struct kv_scrub_note *n = &g->ended.notes[i];
+
+		if (n->outcome != KV_SCRUB_REPAIRED &&
+		    !has_judged(&g->record, n->node, kv_scrub_note_is_damage(n)))
+			json_array_append_new(list, note_json(n, group, true, !s->options.json, sum));
+	}
 }
 
 static json_t *list_findings(const struct steering *s, struct sums *sum)
@@ -229,11 +278,14 @@ static json_t *list_findings(const struct steering *s, struct sums *sum)
 	json_t *list = json_array();
 
 	for (uint32_t i = 0; i < x->count; i++) {
-		const struct kv_scrub *r = &x->groups[i].record;
+		const struct scrubbed *g = &x->groups[i];
+		const struct kv_scrub *r = shown(s, g);
 		uint32_t before = sum->damaged;
 
 		for (const struct kv_scrub_note *n = r->notes; n < r->notes + r->note_count; n++)
-			json_array_append_new(list, note_json(n, i, !s->options.json, sum));
+			json_array_append_new(list, note_json(n, i, false, !s->options.json, sum));
+		if (s->looks && r->running && !lacks_last(s, g))
+			list_last_findings(s, i, list, sum);
 		if (s->census->roster.groups[i].members.count == 1)
 			sum->only_copies += sum->damaged - before;
 	}
@@ -274,7 +326,7 @@ static void sum_up(const struct steering *s, const struct sums *sum, struct msg 
 			   "files that cannot be read from a backup");
 	else if (sum->outvoted)
 		msg_add(m, ". A copy that differs from the majority may be the only whole one: "
-			   "see \"Check your data\" in docs/upgrading.md before you remove it");
+			   "see \"Copies that differ\" in docs/scrubbing.md");
 	else if (sum->damaged || sum->missed)
 		msg_add(m, ". See `paxfs health`, and scrub again when all nodes are up");
 }

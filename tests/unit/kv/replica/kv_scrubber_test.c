@@ -389,6 +389,31 @@ static void a_new_leader_goes_on_and_keeps_the_schedule(void)
 	CHECK_U64_EQ(s->record.number, 3);
 }
 
+static void the_next_scrub_remembers_all_findings(void)
+{
+	nodes[1].rotten = nodes[2].rotten = 70;
+	nodes[3].down = true;
+	for (status.level = KV_LEVEL_SCRUB_RESULTS - 1; status.level <= KV_LEVEL; status.level++) {
+		bool remembers = kv_has(status.level, KV_FEATURE_SCRUB_RESULTS);
+		uint32_t damaged = 0;
+
+		scrub();
+		s->record.witnesses = (struct kv_scrub_witnesses){5, {1, 2, 3, 4, 5}};
+		kv_scrubber_request(s, s->record.number + 1);
+		tick();
+		elect();
+		CHECK_TRUE(s->record.running && s->record.note_count == 0);
+		CHECK_INT_EQ(s->record.witnesses.count, 5);
+		CHECK_INT_EQ(s->record.last.known, remembers);
+		CHECK_INT_EQ(s->record.last.note_count, remembers ? 3 : 0);
+		for (uint32_t i = 0; i < s->record.last.note_count; i++)
+			damaged += kv_scrub_note_is_damage(&s->record.last.notes[i]);
+		CHECK_INT_EQ(damaged, remembers ? 2 : 0);
+		run_to_its_end();
+		CHECK_FALSE(s->record.last.known);
+	}
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, sound_replicas_are_read_once),
 	CHECK_TEST_WITH(setup, teardown, a_mend_is_noted_and_checked_again),
@@ -411,5 +436,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_repair_may_take_effect_later),
 	CHECK_TEST_WITH(setup, teardown, a_single_replica_reports_and_goes_on),
 	CHECK_TEST_WITH(setup, teardown, a_new_leader_goes_on_and_keeps_the_schedule),
+	CHECK_TEST_WITH(setup, teardown, the_next_scrub_remembers_all_findings),
 };
 CHECK_MAIN(tests)

@@ -29,7 +29,8 @@ static bool is_fit(const struct copy *c, enum copy_purpose purpose)
 		return false;
 	if (purpose == COPY_FOR_MEND)
 		return reads_right(c) || c->is.condition == COPY_LOST;
-	return c->is.held && (purpose == COPY_FOR_SHARD ? reads_right(c) : c->is.condition == COPY_SOUND);
+	return c->is.held &&
+	       (purpose == COPY_FOR_SHARD ? reads_right(c) : c->is.condition == COPY_SOUND);
 }
 
 int copy_may_give(const struct copy *c, enum copy_purpose purpose, uint32_t to)

@@ -10,6 +10,7 @@
 #include "kv/scrub_wire.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
+#include "tests/lib/spoil.h"
 
 #define KIB	   1024ull
 #define MIB	   (1024 * KIB)
@@ -360,7 +361,7 @@ static void start_damaged(void (*damage)(struct kv_replica *, const char *, cons
 	fall_behind();
 	start_here();
 	t = kv__now(here);
-	group->repair.copy.next_ns = group->repair.copy.source_ns = UINT64_MAX / 2; /* no repair, no resumption */
+	group->repair.copy.next_ns = group->repair.copy.source_ns = UINT64_MAX / 2; /* it only waits */
 	damage(group->replica, "by the test", &t);
 	kvf_run(&f, patch_damaged);
 }
@@ -379,31 +380,6 @@ static void a_diverged_replica_takes_no_patch(void)
 	CHECK_U64_EQ(here->counts.snapshot_bytes_in, 0);
 }
 
-static void add_a_record(struct kv_work *w)
-{
-	struct engine_group *e = engine_of(group);
-
-	(void)w;
-	engine_begin(e);
-	engine_put(e, TABLE_STATE, slice_str("test/own"), slice_str("x"));
-	engine_commit(e, engine_applied(e));
-}
-
-static void record_added(struct kv_work *w)
-{
-	w->run = NULL;
-}
-
-static void add_and_flush(struct kvf *k)
-{
-	struct kv_work work = {.run = add_a_record, .done = record_added};
-
-	(void)k;
-	kv__apply_push(here, &work);
-	AWAIT(!work.run);
-	flush(3);
-}
-
 static void await_verdict(struct kvf *k)
 {
 	(void)k;
@@ -414,8 +390,11 @@ static void await_verdict(struct kvf *k)
 
 static void a_patch_that_shows_a_difference_replaces_nothing(void)
 {
-	kvf_run(&f, add_and_flush);
+	char path[256];
+
 	fall_behind();
+	snprintf(path, sizeof(path), "%s/engine", f.nodes[3].dir);
+	CHECK_OK(spoil_group(path, 1));
 	start_here();
 	kvf_run(&f, await_verdict);
 	stop_here();

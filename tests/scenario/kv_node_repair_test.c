@@ -15,6 +15,7 @@
 #include "kv/scrub_wire.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
+#include "tests/lib/kv_verdicts.h"
 #include "tests/lib/spoil.h"
 
 #define RESUMED "group=1: no repair is possible now; this replica serves"
@@ -153,33 +154,13 @@ static void diverge(uint32_t id)
 	CHECK_OK(kvf_start(&f, id));
 }
 
-/* Asks for the first scrub of group 1. True: it has ended. */
-static bool is_scrubbed(struct kvf *k, void *ctx)
-{
-	struct buf reply = BUF_INIT;
-	bool ended = false;
-	struct dec d;
-
-	(void)ctx;
-	if (kvf_call(k, kvf_leader(k, 1), KV_SCRUB, slice_str("\1\1"), NS_PER_S, &reply, NULL) == 0)
-		for (dec_init(&d, buf_slice(&reply)); !d.err && dec_rest(&d).len > 0;) {
-			uint64_t group = dec_u64(&d);
-			struct kv_scrub s;
-
-			kv_scrub_decode(&d, &s);
-			ended |= group == 1 && s.number == 1 && !s.running;
-		}
-	buf_release(&reply);
-	return ended;
-}
-
 /* Node 1 knows of the dispute from the log, node 2 from its engine. */
 static void disputed_story(struct kvf *k)
 {
 	begin();
 	diverge(2);
 	CHECK_OK(kvf_stop(k, 3));
-	CHECK_TRUE(kvf_wait(k, is_scrubbed, NULL));
+	CHECK_TRUE(kvf_wait(k, kvf_is_scrubbed, NULL));
 	CHECK_TRUE(kvf_wait_equal(k, 0));
 	put_some(1);
 	CHECK_OK(kvf_stop(k, 2));
@@ -194,35 +175,12 @@ static void a_disputed_state_is_not_copied(void)
 	run(3, 0, disputed_story);
 }
 
-static bool keeps_its_copy(struct kvf *k, void *node)
-{
-	uint32_t id = *(uint32_t *)node;
-	struct buf reply = BUF_INIT;
-	struct kv_report r = {0};
-	bool kept;
-
-	CHECK_OK(kvf_call(k, id, KV_REPORT, slice_str(KV_REPORT_WHOLE), KVF_DEADLINE_NS, &reply, NULL));
-	CHECK_OK(kv_report_decode(buf_slice(&reply), &r));
-	kept = kv_report_group(&r, 1)->kept == id;
-	kv_report_release(&r);
-	buf_release(&reply);
-	return kept;
-}
-
-static int discard(uint32_t id, const char *group_and_node)
-{
-	char body[32];
-
-	snprintf(body, sizeof(body), KV_SCRUB_DISCARD "%s", group_and_node);
-	return kvf_call(&f, id, KV_SCRUB, slice_str(body), KVF_DEADLINE_NS, NULL, NULL);
-}
-
 static void outvote_node_2(struct kvf *k)
 {
 	begin();
 	diverge(2);
-	CHECK_TRUE(kvf_wait(k, is_scrubbed, NULL));
-	CHECK_TRUE(kvf_wait(k, keeps_its_copy, &(uint32_t){2}));
+	CHECK_TRUE(kvf_wait(k, kvf_is_scrubbed, NULL));
+	CHECK_TRUE(kvf_wait(k, kvf_keeps_copy, &(uint32_t){2}));
 }
 
 static void kept_story(struct kvf *k)
@@ -231,11 +189,11 @@ static void kept_story(struct kvf *k)
 	CHECK_OK(kvf_stop(k, 2));
 	start_damaged(2, KV_UNREADABLE);
 	CHECK_TRUE(kvf_wait_logged(k, 2, RESUMED));
-	CHECK_ERR(discard(2, "\1"), ERR_PROTO);
-	CHECK_ERR(discard(2, "\1\3"), ERR_IDENTITY);
-	CHECK_ERR(discard(2, "\77\2"), ERR_NO_GROUP);
+	CHECK_ERR(kvf_discard(k, 2, "\1"), ERR_PROTO);
+	CHECK_ERR(kvf_discard(k, 2, "\1\3"), ERR_IDENTITY);
+	CHECK_ERR(kvf_discard(k, 2, "\77\2"), ERR_NO_GROUP);
 	CHECK_U64_EQ(kvf_logged(k, 2, "repairing this replica"), 0);
-	CHECK_OK(discard(2, "\1\2"));
+	CHECK_OK(kvf_discard(k, 2, "\1\2"));
 	CHECK_TRUE(kvf_wait_equal(k, 1));
 }
 
@@ -251,7 +209,7 @@ static void replay_story(struct kvf *k)
 	kvf_remove(path_of(2, "engine"));
 	kvf_start_all(k);
 	CHECK_TRUE(kvf_wait_equal(k, 1));
-	CHECK_FALSE(keeps_its_copy(k, &(uint32_t){2}));
+	CHECK_FALSE(kvf_keeps_copy(k, &(uint32_t){2}));
 }
 
 static void a_new_engine_has_no_old_verdict(void)
@@ -456,7 +414,7 @@ static void scrub_story(struct kvf *k)
 	kvf_kill(k, 3);
 	spoil(1, "c");
 	spoil(2, "z");
-	CHECK_TRUE(kvf_wait(k, is_scrubbed, NULL));
+	CHECK_TRUE(kvf_wait(k, kvf_is_scrubbed, NULL));
 	CHECK_TRUE(kvf_logged(k, 1, "on node 1 is repaired") +
 		   kvf_logged(k, 2, "on node 1 is repaired"));
 	check_mended(1);
@@ -521,7 +479,7 @@ static void dispute_story(struct kvf *k)
 	begin_with_blocks();
 	diverge(2);
 	CHECK_OK(kvf_stop(k, 3));
-	CHECK_TRUE(kvf_wait(k, is_scrubbed, NULL));
+	CHECK_TRUE(kvf_wait(k, kvf_is_scrubbed, NULL));
 	check_no_mend(kvf_leader(k, 1) == 1 ? 2 : 1);
 }
 

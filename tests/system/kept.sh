@@ -72,9 +72,12 @@ test_a_former_member_keeps_it_until_the_command() {
 	exits 1 'add --yes' px groups discard 1 3 </dev/null
 	px access grant mount reader --make-key "$T/reader.key"
 	PAXFS_KEY_FILE=$T/reader.key exits 1 'role mount, which may not' px groups discard 1 3 --yes
+	px nodes drain 3 --wait >"$T/drain" 2>&1 &
+	soon grep -q 'copies of group 1 differ' "$T/drain"
 	never_logs 3 'is deleted'
 	px groups discard 1 3 --yes -o json | jq -e '.group == 1 and .node == 3 and .member == false'
 	soon logs 3 'is deleted'
+	wait $!
 	soon none_is_kept
 }
 test_fewer_replicas_wait_for_the_choice() {

@@ -7,6 +7,7 @@
 #include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/roster/kept.h"
 #include "tools/cli/patience.h"
 #include "tools/output/progress_line.h"
 #include "tools/output/status_text.h"
@@ -148,6 +149,22 @@ int steering_await(struct steering *s, steering_look_fn *look)
 	return rc == CLI_OK ? rc : cli_error(rc, "%s", text.text);
 }
 
+/* A former member's kept copy counts, too: the operator is about to give up that disk. */
+static bool awaits_decision(const struct census *c, uint32_t node, struct msg *text)
+{
+	for (uint32_t i = 0; i < c->roster.group_count; i++) {
+		bool member = kv_members_have(&c->roster.groups[i].members, node);
+
+		if (kv_is_kept(&c->survey, &c->roster, i, node) ||
+		    (member && kv_kept_node(&c->survey, &c->roster, i))) {
+			msg_set(text, 0, "node %u waits: copies of group %u differ; see `paxfs health`",
+				node, i);
+			return true;
+		}
+	}
+	return false;
+}
+
 int steering_look_empty(struct steering *s, struct msg *text)
 {
 	const struct kv_roster_node *n = kv_roster_node(&s->census->roster, s->request.node);
@@ -156,6 +173,8 @@ int steering_look_empty(struct steering *s, struct msg *text)
 	if (n->state == KV_NODE_ACTIVE)
 		return msg_set(text, CLI_FAILED, "somebody has resumed node %u: leave it running",
 			       n->id);
+	if (n->state == KV_NODE_DRAINING && awaits_decision(s->census, n->id, text))
+		return STEERING_GO_ON;
 	if (left.replicas + left.arriving + left.settling == 0)
 		return CLI_OK;
 	msg_set(text, 0, "node %u: ", n->id);

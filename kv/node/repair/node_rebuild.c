@@ -413,7 +413,8 @@ void kv__rebuild_tend(struct kv_node *n)
 			n->repair.copied_ns[i] = 1;
 		damaged |= due || (kv_replica_refused(n->list[i]->replica, NULL) &&
 				   kv_members_have(&n->roster.groups[i].members, n->cfg.id));
-		needed |= due && kv__copy_step(n->list[i], broken) != COPY_REBUILD;
+		needed |= (due || !copy_may_drop(kv__copy(n->list[i]))) &&
+			  kv__copy_step(n->list[i], broken) != COPY_REBUILD;
 	}
 	await_turn(n, n->repair.rebuild_due && !needed && !n->fenced && !kv__is_halted(n));
 	if (!n->repair.has_aside || (damaged && !is_aside_gone(n)))

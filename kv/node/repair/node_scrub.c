@@ -324,7 +324,8 @@ static void stop_replica(struct node_group *g, const struct kv_scrub *r, const s
 
 static void take_notes(struct node_group *g, const struct kv_scrub *r)
 {
-	dispute_scrub(&g->repair.copy.dispute, r, g->node->cfg.id, &g->node->roster.groups[g->id].members);
+	dispute_scrub(&g->repair.copy.dispute, r, g->node->cfg.id,
+		      &g->node->roster.groups[g->id].members);
 }
 
 static void follow_dispute(struct node_group *g, const struct kv_scrub *r)

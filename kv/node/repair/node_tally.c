@@ -207,7 +207,8 @@ static void trust(struct node_group *g)
 
 static bool is_confirmed(const struct node_group *g)
 {
-	return engine_tally_state(engine_of(g)) == TALLY_TRUSTED && !engine_tally_refuted(engine_of(g)) &&
+	return engine_tally_state(engine_of(g)) == TALLY_TRUSTED &&
+	       !engine_tally_refuted(engine_of(g)) &&
 	       !(g->repair.copy.dispute.minority & DISPUTE_TALLY);
 }
 
@@ -264,7 +265,8 @@ static void judge(struct node_group *g, const struct paxos_status *s)
 	for (uint32_t i = 0; i < s->member_count; i++) {
 		digests[i] = has_voted(x, s, i) ? x->votes[i].digest : 0;
 		if (digests[i])
-			dispute_tally(&g->repair.copy.dispute, x->votes[i].node, digests[i] == x->own.digest);
+			dispute_tally(&g->repair.copy.dispute, x->votes[i].node,
+				      digests[i] == x->own.digest);
 	}
 	m = majority_count(digests, s->member_count, same_digest);
 	if (m.votes > m.agreed)
@@ -294,6 +296,8 @@ void kv__tally_withdraw(struct node_group *g)
 	const struct kv_members *m = &g->node->roster.groups[g->id].members;
 	struct kv_scrub_vote v = {.group = g->id, .kind = KV_VOTE_TALLY};
 
+	if (!kv_has(g->node->dir.level, KV_FEATURE_SCRUB)) /* a peer may know no votes */
+		return;
 	for (uint32_t i = 0; i < m->count; i++)
 		kv__scrub_send_to(g, m->ids[i], &v);
 }

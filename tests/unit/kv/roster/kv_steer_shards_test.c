@@ -323,6 +323,16 @@ static void impossible_maps_do_not_decode(void)
 	kv_roster_release(&r);
 }
 
+static void no_shard_leaves_copies_that_may_differ(void)
+{
+	begin();
+	pw.reports[3].groups[1].unconfirmed = true;
+	CHECK_ERR(move(0, 2), ERR_BUSY);
+	pw.reports[3].groups[1].kept = 3;
+	CHECK_ERR(move(0, 2), ERR_CONDITION);
+	CHECK_OK(move(1, 1));
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(all_are_refused_below_level_3),
 	CHECK_TEST(split_and_merge_may_be_repeated),
@@ -334,6 +344,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(the_present_group_undoes_a_move_unless_it_is_given),
 	CHECK_TEST(a_merge_moves_the_smaller_shard),
 	CHECK_TEST(draining_groups_get_no_shards),
+	CHECK_TEST(no_shard_leaves_copies_that_may_differ),
 	CHECK_TEST(one_group_always_takes_shards),
 	CHECK_TEST(of_two_requests_for_one_new_group_one_fails),
 	CHECK_TEST(clients_get_the_same_map),

@@ -111,10 +111,18 @@ static void a_member_without_space_counts_as_lagging(void)
 	CHECK_FALSE(orders_the_stop());
 }
 
+static void it_waits_until_the_tallies_are_compared(void)
+{
+	make_all_ready();
+	replicas[3].unconfirmed = true;
+	CHECK_FALSE(orders_the_stop());
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(it_waits_for_each_state_on_disk),
 	CHECK_TEST(it_waits_for_each_roster_on_disk),
 	CHECK_TEST(it_waits_while_a_majority_lags),
+	CHECK_TEST(it_waits_until_the_tallies_are_compared),
 	CHECK_TEST(a_member_without_space_counts_as_lagging),
 };
 

@@ -4,7 +4,7 @@ SIM_SRC := $(wildcard tests/sim/*.c tests/sim/world/*.c tests/sim/workloads/*.c 
 SIM_OBJ := $(SIM_SRC:%.c=$(BUILD)/%.o)
 SIM_FOLDERS := admin fs kv_node $(DEPS_kv_node)
 SIM_LIBS := $(foreach f,$(SIM_FOLDERS),$(BUILD)/lib$(f).a) $(BUILD)/libcheck.a
-SIM_WRAP := kv_roster_add_group engine_space space_plan space_settle space_admit \
+SIM_WRAP := wal__damaged kv_roster_add_group engine_space space_plan space_settle space_admit \
 	engine_patch_new engine_patch_decide engine_patch_move engine_changes_limit kv_apply_open kv_apply_run \
 	pthread_create pthread_join pthread_setname_np pthread_mutex_lock pthread_cond_wait \
 	engine_warm engine_waited_ns \

@@ -55,6 +55,8 @@ struct sim_node {
 	struct loop *loop;
 	bool damaged; /* its disk was tampered with: it may refuse to start or to take part */
 	bool forgetful; /* and not only its engine: the log may lack what it acknowledged */
+	bool log_rot_only; /* one byte of its log is all its damage: it forgets nothing if it starts
+			    */
 	bool cold_rot;	/* in records that only snapshots read */
 	bool refused; /* it did not start */
 	bool stopping, old, level_1, level_2;

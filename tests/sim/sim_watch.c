@@ -154,7 +154,7 @@ static void check_memory(const struct paxos *p)
 	leave_epoch(p, p->cfg.epoch);
 	if (last >= g->acked[p->cfg.self] && p->promised >= g->promised[p->cfg.self])
 		return;
-	if (!is_damaged())
+	if (!is_damaged() || ((const struct sim_node *)sim_self()->user)->log_rot_only)
 		sim_violation("group %u of node %u has forgotten: slot %llu of %llu, "
 			      "promise %llx of %llx",
 			      p->cfg.group, p->cfg.self, (unsigned long long)last,
@@ -508,4 +508,16 @@ void sim_watch_init(void)
 	};
 
 	sim_engine_watch = &watch;
+}
+
+/* ---- the log ---- */
+
+struct wal;
+struct wal_segment;
+
+SIM_WRAP(void, wal__damaged, (struct wal * w, struct wal_segment *s))
+{
+	if (!is_damaged())
+		sim_violation("a sound log counts as damaged");
+	__real_wal__damaged(w, s);
 }

@@ -355,11 +355,13 @@ static bool damage(struct sim_node *n)
 	bool engine_only = sim_cluster.cfg.members_min && !n->forgetful &&
 			   (n->damaged || sim_chance(300000));
 
+	n->log_rot_only = false;
 	if (engine_only)
 		return sim_disk_rot_engine(d);
 	n->forgetful = true;
 	switch (sim_below(5)) {
 	case 0:
+		n->log_rot_only = !n->damaged;
 		return sim_disk_rot_log(d);
 	case 1:
 		return sim_disk_rot_engine(d);
@@ -393,6 +395,11 @@ static void act_rot(void)
 		n = nem.copied;
 	if (!n->damaged && (!may_damage(n) || !others_remember(n)))
 		return;
+	if (sim_draws(SIM_GEN_LOG_ROT) && n->kv && !n->damaged && sim_chance(300000) &&
+	    sim_disk_rot_log(n->machine.disk)) {
+		n->damaged = n->forgetful = n->log_rot_only = true;
+		return;
+	}
 	crash(n);
 	n->damaged |= damage(n);
 	sim_at(sim_now() + some_time(), start_later, n);

@@ -150,6 +150,8 @@ bool sim_disk_rot_log(struct sim_disk *d)
 	struct records l;
 	size_t count = 0, n;
 
+	if (!TAILQ_EMPTY(&d->ops))
+		return false;
 	if (sim_below(HEADER_IN) == 0)
 		return rot_header(d);
 	list_records(d, &l);

@@ -25,7 +25,7 @@ struct pair {
 static struct pair pairs[] = {
 	PAIR("node"),	   PAIR("cluster"),  PAIR("roster"), PAIR("peers"),
 	PAIR("installed"), PAIR("owner"),    PAIR("rescue"), PAIR("fenced"),
-	PAIR("damaged"),   PAIR("bad-keys"), PAIR("kept"),
+	PAIR("damaged"),   PAIR("bad-keys"), PAIR("kept"),   PAIR("forked"),
 };
 
 #define PAIRS_END (pairs + sizeof(pairs) / sizeof(pairs[0]))

@@ -34,7 +34,7 @@ struct wal_fault {
 	bool created[STEPS_MAX + 1]; /* by step */
 	int write_err;		     /* 0: ERR_IO */
 	uint64_t capacity;
-	bool dead, no_create;
+	bool dead, no_create, no_batches;
 	bool hold, held;
 	pthread_cond_t turned; /* hold or held */
 };
@@ -255,7 +255,9 @@ static int fault_pwrite_sync(struct wal_file *file, const void *p, size_t len, u
 	if (offset >= 2 * WAL_HEADER_SLOT) /* another thread writes the headers of segments */
 		wait_while_held(f);
 	d = disk_find(f, container_of(file, struct open_file, file)->name);
-	if (d != NULL) {
+	if (f->no_batches && offset >= WAL_DATA_START) {
+		err = msg_set(m, ERR_NOSPACE, "no space for a batch");
+	} else if (d != NULL) {
 		CHECK(offset + len <= d->size);
 		err = write_locked(f, d, p, len, offset, m);
 	} else {
@@ -430,6 +432,11 @@ void wal_fault_wait_held(struct wal_fault *f)
 	while (!f->held)
 		pthread_cond_wait(&f->turned, &f->lock);
 	pthread_mutex_unlock(&f->lock);
+}
+
+void wal_fault_refuse_batches(struct wal_fault *f, bool yes)
+{
+	f->no_batches = yes;
 }
 
 void wal_fault_block(struct wal_fault *f, uint32_t block)

@@ -31,6 +31,7 @@ void wal_fault_capacity(struct wal_fault *f, uint64_t bytes); /* create beyond: 
 void wal_fault_no_create(struct wal_fault *f, bool yes); /* ERR_NOSPACE, unforeseen */
 void wal_fault_hold(struct wal_fault *f, bool yes); /* writes of batches wait: a slow disk */
 void wal_fault_wait_held(struct wal_fault *f);	    /* until one does */
+void wal_fault_refuse_batches(struct wal_fault *f, bool yes); /* ERR_NOSPACE; headers succeed */
 void wal_fault_block(struct wal_fault *f, uint32_t block);
 bool wal_fault_dead(struct wal_fault *f);   /* power is off */
 void wal_fault_reboot(struct wal_fault *f); /* power is on again, nothing planned */

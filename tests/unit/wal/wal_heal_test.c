@@ -380,20 +380,41 @@ static void an_unapplied_entry_waits_for_the_flush(void)
 	check_is_whole();
 }
 
-static void a_reused_segment_is_not_damaged(void)
+static void a_renewal_waits_for_the_moved_records(void)
 {
-	struct wal_check *c;
+	const struct wal_disk_record *r = last_of(WAL_ENTRY, 200);
+	struct wal_header before, after;
 
 	check_starts(true);
-	c = wal_check_begin(d.wal, last_of(WAL_ENTRY, 200)->file + 1);
+	submit_often();
+	spoil(r);
+	CHECK_TRUE(wal_disk_header(d.fault, r->file, &before) >= 0);
+	wal_fault_refuse_batches(d.fault, true);
+	CHECK_U64_EQ(scrub(), 1);
+	CHECK_TRUE(wal_disk_header(d.fault, r->file, &after) >= 0);
+	CHECK_U64_EQ(after.generation, before.generation);
+	wal_fault_refuse_batches(d.fault, false);
+	submit_often();
+	check_is_whole();
+}
+
+static void a_reused_segment_is_not_damaged(void)
+{
+	struct wal_check *checks[4];
+
+	check_starts(true);
+	for (uint32_t i = 0; i < 4; i++)
+		checks[i] = wal_check_begin(d.wal, i + 1);
 	append(WAL_MARK, 1, 0, SLOTS + 1);
-	for (uint64_t ballot = 10; ballot < 300; ballot++) {
+	for (uint64_t ballot = 10; ballot < 400; ballot++) {
 		append(WAL_PROMISE, 1, ballot, 0);
 		wal_submit(d.wal);
 	}
-	while (wal_check_step(c, 5000) > 0)
-		;
-	wal_check_end(d.wal, c);
+	for (uint32_t i = 0; i < 4; i++) {
+		while (wal_check_step(checks[i], 5000) > 0)
+			;
+		wal_check_end(d.wal, checks[i]);
+	}
 	CHECK_U64_EQ(scrub(), 0);
 }
 
@@ -413,6 +434,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_scrub_finds_every_record),
 	CHECK_TEST_WITH(setup, teardown, a_scrub_finds_every_emptied_file),
 	CHECK_TEST_WITH(setup, teardown, an_unapplied_entry_waits_for_the_flush),
+	CHECK_TEST_WITH(setup, teardown, a_renewal_waits_for_the_moved_records),
 	CHECK_TEST_WITH(setup, teardown, a_reused_segment_is_not_damaged),
 };
 

@@ -3,8 +3,6 @@
 #ifndef PAXFS_FS_FENCE_FS_FENCE_H
 #define PAXFS_FS_FENCE_FS_FENCE_H
 
-#include <stdatomic.h>
-
 #include "base/list.h"
 #include "fs/fs.h"
 
@@ -19,7 +17,7 @@ struct fs_grant {
 	uint64_t owner, start, end;    /* as in struct fs_lock */
 	uint64_t file, opener, locker; /* the user's numbers for the open file and two processes */
 	uint8_t kind;
-	_Atomic uint8_t state; /* the other fields are valid unless it is FREE */
+	_Atomic uint8_t state; /* stored last: the other fields are valid unless it is FREE */
 	uint8_t spare[6];
 };
 

@@ -68,6 +68,7 @@ void paxos_free(struct paxos *p)
 	mem_free(p->window.slots);
 	paxos__adopt_release(p);
 	mem_free(p->reads.items);
+	buf_release(&p->history.list);
 	paxos__out_release(p);
 	mem_free(p);
 }
@@ -223,7 +224,7 @@ static int on_event(struct paxos *p, const struct paxos_event *ev)
 		paxos__on_durable(p, ev->slot);
 		return 0;
 	case PAXOS_EV_SNAPSHOT_INSTALLED:
-		paxos__on_new_state(p, ev->slot, ev->epoch);
+		paxos__on_new_state(p, ev);
 		return 0;
 	case PAXOS_EV_PEER_DOWN:
 		on_peer_down(p, ev->node);
@@ -233,6 +234,9 @@ static int on_event(struct paxos *p, const struct paxos_event *ev)
 		return 0;
 	case PAXOS_EV_TRICKLE:
 		paxos__trickle(p, ev->trickle.node, ev->trickle.send_ns);
+		return 0;
+	case PAXOS_EV_COMPARE:
+		paxos__history_ask(p, ev->node);
 		return 0;
 	case PAXOS_EV_HAND_OVER:
 		p->heir = ev->node;
@@ -411,6 +415,7 @@ void paxos_status(const struct paxos *p, uint64_t now_ns, struct paxos_status *o
 		.recorded = p->recorded,
 		.epoch = p->cfg.epoch,
 		.epoch_slot = p->cfg.epoch_slot,
+		.history = p->history.last.id,
 		.level = p->cfg.level,
 		.log_bytes = p->log_bytes,
 		.member = paxos__is_member(p),

@@ -28,7 +28,7 @@ typedef uint64_t paxos_ballot;
 #define PAXOS_BALLOT_ROUND(b)	  ((uint64_t)(b) >> 16)
 
 enum paxos_kind {
-	PAXOS_NOOP = 0,      /* fills a gap, or opens a new leader's reign */
+	PAXOS_NOOP = 0,      /* fills a gap, or opens a reign; its data may be a nonce */
 	PAXOS_COMMANDS = 1,  /* a batch of commands, opaque to consensus */
 	PAXOS_STOP_SIGN = 2, /* has no effect, because level 1 skips it */
 	PAXOS_STOP = 3,	     /* ends an epoch: a struct paxos_epoch, the next one. Level 2 */
@@ -89,6 +89,34 @@ int paxos_epoch_decode(struct slice in, struct paxos_epoch *out); /* ERR_PROTO *
 bool paxos_entry_stops(const struct paxos_entry *e, uint64_t number, struct paxos_epoch *next);
 uint64_t paxos_ballot_epoch(paxos_ballot b);
 
+/* ---- histories ---- */
+
+#define PAXOS_NONCE_SIZE 8u    /* bytes of a no-op that begins a reign of the history */
+#define PAXOS_REIGNS_MAX 1024u /* that a history lists; the stored format depends on it */
+
+struct paxos_reign {
+	uint64_t slot;	     /* of its no-op */
+	uint64_t id, parent; /* a hash of all nonces so far; that of the reign before. 0: unknown */
+};
+
+enum paxos_verdict { /* on the chosen entries of a message's sender; travels in COMPARE */
+	PAXOS_UNKNOWN,	/* one of the two lacks a history that reaches so far */
+	PAXOS_ASKED,	/* only the sender can tell */
+	PAXOS_LAGS,	/* the receiver has them all, and more */
+	PAXOS_COVERS,	/* they include all that the receiver has chosen */
+	PAXOS_DIFFERS,	/* the group has two histories */
+};
+
+enum paxos_side {
+	PAXOS_ORDINARY,
+	PAXOS_FORKED,	 /* it differs from its group: it takes no entry without proof */
+	PAXOS_DISCARDED, /* the same, and it waits for a state beyond its last slot */
+};
+
+/* The driver's state has a list of reigns, too. True: the chosen entry @e has changed @list. */
+bool paxos_history_add(struct buf *list, const struct paxos_entry *e);
+bool paxos_history_ok(struct slice list, uint64_t applied);
+
 /* ---- configuration ---- */
 
 struct paxos_timing { /* ns; defaults by paxos_timing_default() */
@@ -110,6 +138,7 @@ struct paxos_config {
 	uint32_t member_count;		      /* 1, 3 or 5 */
 	uint64_t epoch, epoch_slot; /* of the applied state. Behind epoch 1, a non-member learns */
 	uint32_t level;		    /* of that epoch */
+	uint32_t history_level;	    /* from this level on, reigns begin with a nonce; 0: never */
 	bool dormant;		    /* there is no state: see PAXOS_EV_RETIRE */
 	uint64_t seed;
 	struct paxos_timing timing;
@@ -137,6 +166,9 @@ enum paxos_message_type {
 	PAXOS_LEARN_REQUEST, /* send me chosen entries from `first` on */
 	PAXOS_LEARN,	     /* chosen entries, or log start when they are truncated */
 	PAXOS_TIMEOUT_NOW,   /* hand-over: stand for election at once, with the token */
+	/* With `more`, a question. The answer has a verdict in `round`, on the history with the id
+	 * `echo_ns` up to `first`. `ballot`: the sender leads. `last`: it is PAXOS_DISCARDED. */
+	PAXOS_COMPARE,
 };
 
 struct paxos_message {
@@ -162,6 +194,7 @@ struct paxos_message {
 	};
 	bool more;	       /* PROMISE, LEARN: pages follow */
 	bool ok;	       /* PREVOTE_REPLY */
+	struct paxos_reign reign; /* of `commit` */
 	uint32_t count;
 	struct paxos_entry **entries; /* borrowed from the core until the next step; when decoded:
 					 owned by the message, paxos_message_release() */
@@ -197,6 +230,7 @@ enum paxos_event_kind {
 	PAXOS_EV_DAMAGED, /* the state is damaged: go on as an acceptor, but neither lead nor emit */
 	PAXOS_EV_RESUME,  /* slot: ends that; the state machine has, or has been given, all up to here */
 	PAXOS_EV_TRICKLE, /* trickle: bytes of a node arrive slowly, and its messages wait behind them */
+	PAXOS_EV_COMPARE, /* node: ask it; the step of its answer has the verdict */
 };
 
 struct paxos_event {
@@ -204,11 +238,12 @@ struct paxos_event {
 	uint64_t now_ns;  /* mono; must not go backwards */
 	uint64_t wall_ns; /* for entry clocks */
 	const struct paxos_epoch *epoch; /* CHANGE; SNAPSHOT_INSTALLED, or NULL for the present one */
+	const struct buf *history;	 /* SNAPSHOT_INSTALLED: of that state; may be NULL */
 	union {
 		const struct paxos_message *message;
 		uint64_t seq;	  /* PERSISTED */
 		uint64_t slot;	  /* APPLIED, DURABLE, SNAPSHOT_INSTALLED, RESUME */
-		uint32_t node;	  /* PEER_DOWN, PEER_UP, HAND_OVER */
+		uint32_t node;	  /* PEER_DOWN, PEER_UP, HAND_OVER, COMPARE */
 		uint64_t read_id; /* READ */
 		uint64_t below;	  /* HALT */
 		struct paxos_entry *entry; /* DICTATE; borrowed */
@@ -257,6 +292,7 @@ struct paxos_update {
 	bool role_changed;	 /* see paxos_status; also of `serving` and `epoch` */
 	uint64_t truncate_below; /* non-zero: log entries with smaller slots are not needed */
 	uint32_t snapshot_from;	 /* non-zero: behind that node's log; fetch a snapshot from it */
+	enum paxos_verdict verdict; /* MESSAGE */
 };
 
 struct paxos;
@@ -266,6 +302,9 @@ void paxos_free(struct paxos *p);				   /* takes NULL */
 
 /* Names this process; a STOP that names it as founder lets it lead without an election. */
 void paxos_set_boot(struct paxos *p, uint64_t boot);
+void paxos_set_side(struct paxos *p, enum paxos_side side);
+/* The data of a no-op that begins a reign of the history, in @out; empty below cfg.history_level. */
+struct slice paxos_nonce(const struct paxos *p, uint8_t out[PAXOS_NONCE_SIZE]);
 /* Replaces cfg.retain_bytes. @for_learners: keep so much even if no member needs it. */
 void paxos_set_retention(struct paxos *p, uint64_t bytes, bool for_learners);
 /* It stands for no election before @until_ns, once it hears of its leader again. */
@@ -279,6 +318,8 @@ uint64_t paxos_backlog_bytes(const struct paxos *p); /* of entries that are not 
 void paxos_restore_promise(struct paxos *p, paxos_ballot ballot);
 void paxos_restore_entry(struct paxos *p, struct paxos_entry *e);
 void paxos_restore_mark(struct paxos *p, uint64_t log_start);
+/* @list is copied, without reigns beyond @applied. A replica that gets none compares nothing. */
+void paxos_restore_history(struct paxos *p, struct slice list, uint64_t applied);
 /* It starts as after PAXOS_EV_DAMAGED, and in the epoch @e. Its slot may be too high and its level
  * wrong: the next snapshot corrects them. */
 void paxos_restore_damaged(struct paxos *p, const struct paxos_epoch *e);
@@ -342,6 +383,7 @@ struct paxos_status {
 	/* The chosen index that a majority has in its logs. After a restart, members must learn
 	 * later slots again. */
 	uint64_t recorded;
+	uint64_t history; /* the id of the last chosen reign; or 0 */
 	uint32_t level; /* of the epoch */
 	uint64_t log_bytes; /* appended since the start */
 	bool member;	    /* else it only learns */

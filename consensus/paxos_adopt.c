@@ -98,9 +98,11 @@ static struct paxos_entry *make_proposal(struct paxos *p, uint64_t slot, uint64_
 {
 	const struct paxos_entry *e = slot <= last ? highest(p, slot) : NULL;
 	struct paxos_entry *own;
+	uint8_t nonce[PAXOS_NONCE_SIZE];
 
 	if (e == NULL)
-		own = paxos_entry_new(PAXOS_NOOP, p->ballot, slot, p->wall_ns, slice_of(NULL, 0));
+		own = paxos_entry_new(PAXOS_NOOP, p->ballot, slot, p->wall_ns,
+				      slot > last ? paxos_nonce(p, nonce) : slice_of(NULL, 0));
 	else
 		own = paxos_entry_new((enum paxos_kind)e->kind, p->ballot, slot, e->clock_ns,
 				      slice_of(e->data, e->len));

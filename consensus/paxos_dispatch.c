@@ -60,6 +60,7 @@ static bool sane_owner(const struct paxos *p, const struct paxos_message *m)
 	case PAXOS_LEARN_REQUEST:
 	case PAXOS_LEARN:
 	case PAXOS_TIMEOUT_NOW:
+	case PAXOS_COMPARE:
 		return true;
 	}
 	return false;
@@ -98,6 +99,8 @@ static int dispatch(struct paxos *p, struct paxos_peer *q, const struct paxos_me
 int paxos__recv(struct paxos *p, const struct paxos_message *m)
 {
 	struct paxos_peer *q = paxos__peer(p, m->from);
+	uint64_t commit = p->commit;
+	int err;
 
 	CHECK(p->started);
 	CHECK(q == NULL || q->node == m->from);
@@ -106,11 +109,15 @@ int paxos__recv(struct paxos *p, const struct paxos_message *m)
 		p->dropped++;
 		return 0;
 	}
-	if (p->cfg.dormant || paxos__is_halted(p))
+	if (p->cfg.dormant || paxos__is_halted(p) || !paxos__history_admits(p, m))
 		return 0;
-	if (q == NULL || m->epoch != p->cfg.epoch || !paxos__is_member(p))
-		return paxos__recv_foreign(p, m);
-	q->heard_ns = p->now_ns;
-	q->send_ns = m->send_ns;
-	return dispatch(p, q, m);
+	if (q == NULL || m->epoch != p->cfg.epoch || !paxos__is_member(p)) {
+		err = paxos__recv_foreign(p, m);
+	} else {
+		q->heard_ns = p->now_ns;
+		q->send_ns = m->send_ns;
+		err = dispatch(p, q, m);
+	}
+	paxos__history_follow(p, m, commit);
+	return err;
 }

@@ -173,13 +173,17 @@ void paxos__retire(struct paxos *p)
 	CHECK(p->election_ns == UINT64_MAX);
 }
 
-void paxos__on_new_state(struct paxos *p, uint64_t slot, const struct paxos_epoch *e)
+void paxos__on_new_state(struct paxos *p, const struct paxos_event *ev)
 {
+	const struct paxos_epoch *e = ev->epoch;
+	uint64_t slot = ev->slot;
 	bool wakes = p->cfg.dormant;
 
 	CHECK(!wakes || slot >= p->applied);
 	p->cfg.dormant = false;
 	paxos__on_snapshot_installed(p, slot);
+	if (ev->history != NULL && slot == p->applied)
+		paxos_restore_history(p, buf_slice(ev->history), slot);
 	if (p->damaged && e != NULL && e->number == p->cfg.epoch) { /* it may have had to guess */
 		p->cfg.epoch_slot = e->slot;
 		p->cfg.level = e->level;

@@ -2,9 +2,12 @@
  * ballot and stored form each. Slots are consecutive from `first` and not sent. */
 #include "consensus/paxos_private.h"
 
+#define WITH_REIGN 16u /* in the type: the header ends with a reign. Level 6 */
+_Static_assert(PAXOS_COMPARE < WITH_REIGN, "the bit is free");
+
 static void encode_header(const struct paxos_message *m, struct buf *out)
 {
-	enc_u64(out, m->type);
+	enc_u64(out, m->type | (m->reign.id != 0 ? WITH_REIGN : 0));
 	enc_u64(out, m->group);
 	enc_u64(out, m->from);
 	enc_u64(out, m->to);
@@ -24,13 +27,18 @@ static void encode_header(const struct paxos_message *m, struct buf *out)
 	enc_u64(out, m->page);
 	enc_bool(out, m->more);
 	enc_bool(out, m->ok);
+	if (m->reign.id == 0)
+		return;
+	enc_u64(out, m->reign.slot);
+	enc_u64(out, m->reign.id);
+	enc_u64(out, m->reign.parent);
 }
 
 struct slice paxos_message_encode_head(const struct paxos_message *m, struct buf *out)
 {
 	struct slice data = {0};
 
-	CHECK(m->type >= PAXOS_PREVOTE && m->type <= PAXOS_TIMEOUT_NOW);
+	CHECK(m->type >= PAXOS_PREVOTE && m->type <= PAXOS_COMPARE);
 	CHECK(m->count <= PAXOS_PAGE_ENTRIES_MAX);
 	encode_header(m, out);
 	enc_u64(out, m->count);
@@ -50,7 +58,9 @@ void paxos_message_encode(const struct paxos_message *m, struct buf *out)
 
 static void decode_header(struct dec *d, struct paxos_message *m)
 {
-	m->type = (uint8_t)dec_u64_max(d, PAXOS_TIMEOUT_NOW);
+	uint64_t type = dec_u64_max(d, PAXOS_COMPARE | WITH_REIGN);
+
+	m->type = (uint8_t)(type % WITH_REIGN);
 	m->group = (uint32_t)dec_u64_max(d, GROUPS_MAX - 1);
 	m->from = (uint32_t)dec_u64_max(d, NODES_MAX - 1);
 	m->to = (uint32_t)dec_u64_max(d, NODES_MAX - 1);
@@ -70,6 +80,13 @@ static void decode_header(struct dec *d, struct paxos_message *m)
 	m->page = dec_u64_max(d, PAXOS_SLOT_MAX);
 	m->more = dec_bool(d);
 	m->ok = dec_bool(d);
+	if (type & WITH_REIGN) {
+		m->reign.slot = dec_u64_max(d, m->commit);
+		m->reign.id = dec_u64(d);
+		m->reign.parent = dec_u64(d);
+	}
+	if (type > PAXOS_TIMEOUT_NOW && m->reign.id == 0)
+		dec_fail(d);
 	if (m->type == 0 || m->from == 0 || m->to == 0)
 		dec_fail(d);
 }

@@ -23,6 +23,7 @@ void paxos__out_reset(struct paxos *p)
 	o->committed_count = o->read_count = 0;
 	o->proposed_slot = o->truncate_below = 0;
 	o->snapshot_from = 0;
+	o->verdict = PAXOS_UNKNOWN;
 }
 
 void paxos__out_finish(struct paxos *p, struct paxos_update *up)
@@ -45,6 +46,7 @@ void paxos__out_finish(struct paxos *p, struct paxos_update *up)
 		.proposed_slot = o->proposed_slot,
 		.truncate_below = o->truncate_below,
 		.snapshot_from = o->snapshot_from,
+		.verdict = o->verdict,
 	};
 }
 
@@ -104,6 +106,7 @@ struct paxos_message *paxos__send(struct paxos *p, enum paxos_message_type type,
 		.to = to,
 		.epoch = p->cfg.epoch,
 		.commit = p->commit,
+		.reign = p->history.last,
 		.applied = p->applied,
 		.log_start = p->log_start,
 		.send_ns = p->now_ns,

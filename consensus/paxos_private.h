@@ -146,6 +146,15 @@ struct paxos_out { /* builds the update; all arrays grow and are reused */
 	size_t dropped_count, dropped_cap;
 	uint64_t proposed_slot, truncate_below;
 	uint32_t snapshot_from;
+	enum paxos_verdict verdict;
+};
+
+struct paxos_history {
+	bool known; /* false while the state is lost */
+	enum paxos_side side;
+	struct buf list; /* the last reigns up to `commit` */
+	struct paxos_reign last;
+	uint64_t vouched_id, vouched_commit; /* that history includes this one up to that slot */
 };
 
 struct paxos {
@@ -167,6 +176,8 @@ struct paxos {
 	uint64_t unvouched; /* slots up to here came without ballots: a snapshot (invariant 5) */
 	uint64_t replaced;  /* up to this slot, the disk may hold other entries (invariant 13) */
 	struct paxos_held promise_held;
+
+	struct paxos_history history;
 
 	/* follower */
 	uint32_t leader;	/* of `promised`, once heard of; 0 */
@@ -413,7 +424,7 @@ int paxos__change(struct paxos *p, const struct paxos_epoch *next);
 void paxos__change_settle(struct paxos *p);
 uint64_t paxos__change_deadline(const struct paxos *p);
 void paxos__retire(struct paxos *p);
-void paxos__on_new_state(struct paxos *p, uint64_t slot, const struct paxos_epoch *e);
+void paxos__on_new_state(struct paxos *p, const struct paxos_event *ev);
 
 /* ---- paxos_learner.c ---- */
 /* A message between two replicas that are not members of one epoch. */
@@ -425,6 +436,13 @@ bool paxos__is_halted(const struct paxos *p);
 void paxos__halt(struct paxos *p, uint64_t below);
 void paxos__halted_settle(struct paxos *p);
 int paxos__dictate(struct paxos *p, struct paxos_entry *e);
+
+/* ---- paxos_history.c ---- */
+void paxos__history_chosen(struct paxos *p, const struct paxos_entry *e);
+void paxos__history_ask(struct paxos *p, uint32_t node);
+bool paxos__history_admits(struct paxos *p, const struct paxos_message *m);
+/* After an admitted message. @commit: before it. */
+void paxos__history_follow(struct paxos *p, const struct paxos_message *m, uint64_t commit);
 
 /* ---- paxos_damage.c ---- */
 void paxos__damaged(struct paxos *p);

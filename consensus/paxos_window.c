@@ -147,6 +147,7 @@ void paxos__set_commit(struct paxos *p, uint64_t commit)
 		p->window.open_bytes -= paxos__entry_size(slot->entry);
 		slot->time_ns = p->now_ns;
 		p->recorded = u64_max(p->recorded, slot->entry->chosen);
+		paxos__history_chosen(p, slot->entry);
 		p->stopped = paxos_entry_stops(slot->entry, p->cfg.epoch, &p->next);
 	}
 }

@@ -80,6 +80,8 @@ int paxos__recv_learn(struct paxos *p, struct paxos_peer *q, const struct paxos_
 		need_snapshot(p, m);
 	for (uint32_t i = 0; i < m->count; i++) {
 		struct paxos_entry *e = m->entries[i];
+		const struct paxos_entry *own;
+		bool forked;
 
 		if (e->slot <= p->commit)
 			continue;
@@ -88,7 +90,13 @@ int paxos__recv_learn(struct paxos *p, struct paxos_peer *q, const struct paxos_
 		if (paxos_ballot_epoch(e->ballot) != p->cfg.epoch)
 			break; /* nonsense: only a STOP ends an epoch */
 		paxos__learn_entry(p, e);
+		own = paxos__slot(p, e->slot)->entry;
+		forked = p->history.last.id != 0 && own != e && !same_value(own, e);
 		paxos__epoch_settle(p);
+		if (forked) { /* only a forgotten vote explains the own value: compare again */
+			p->history.vouched_id = 0;
+			return 0;
+		}
 	}
 	paxos__advance_commit(p);
 	return 0;

@@ -279,6 +279,8 @@ static int recover(struct kv_node *n, struct msg *m)
 	if (!err && n->has_layout)
 		err = kv__fence_load(n, m);
 	if (!err && n->has_layout)
+		err = kv__forks_load(n, m);
+	if (!err && n->has_layout)
 		err = kv__repair_load(n, m);
 	if (!err && n->cells.store)
 		err = cell_store_start(n->cells.store, m);

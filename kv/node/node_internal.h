@@ -17,6 +17,7 @@
 #include "kv/node/status/node_metrics.h"
 #include "kv/node/node_peers.h"
 #include "kv/node/node_quotas.h"
+#include "kv/node/repair/node_fork.h"
 #include "kv/node/repair/node_repair.h"
 #include "kv/node/membership/node_rescue.h"
 #include "kv/node/repair/node_scrub.h"
@@ -82,6 +83,7 @@ struct node_group { /* each group of the cluster has one, with or without a stat
 	struct group_membership membership;
 	struct group_scrub scrub;
 	struct group_repair repair;
+	struct fork fork;
 	struct group_space space;
 	struct {
 		struct node_chore chore;
@@ -137,6 +139,7 @@ struct kv_node {
 	struct node_load load;
 	struct node_membership membership;
 	struct node_repair repair;
+	struct node_forks forks;
 	struct node_rescue rescue;
 	struct node_scrub scrub;
 	struct node_file_check *file_check; /* NULL unless it is online */

@@ -32,6 +32,7 @@ struct kv_apply {
 	struct buf *written; /* takes a wish for each key that the running job writes; or NULL */
 	bool leading;
 	struct paxos_epoch epoch;
+	struct buf history; /* as stored */
 	bool born;	 /* after `init` */
 	bool vacant;	 /* it has no state */
 	bool installing; /* between begin and finish */
@@ -79,7 +80,14 @@ void kv_job_free(struct kv_job *job)
 	buf_release(&job->facts);
 	buf_release(&job->roster);
 	buf_release(&job->scrub);
+	buf_release(&job->history);
 	mem_free(job);
+}
+
+bool kv_job_shows_state(const struct kv_job *job)
+{
+	return job->kind == KV_JOB_INSTALL_FINISH || job->kind == KV_JOB_PATCH_MOVE ||
+	       job->kind == KV_JOB_EXAMINE || job->kind == KV_JOB_FOUND;
 }
 
 static enum kv_result_kind result_kind(enum tsm_output_kind kind)
@@ -203,6 +211,8 @@ static int run_entry(struct kv_apply *a, struct kv_job *job)
 		apply_stop(a->engine, e, &a->epoch);
 	else if (e->kind == PAXOS_ROSTER)
 		err = apply_roster(a->engine, e);
+	else if (paxos_history_add(&a->history, e))
+		engine_put(a->engine, TABLE_STATE, slice_str(STORE_KEY_HISTORY), buf_slice(&a->history));
 	if (!err)
 		err = tsm_end_entry(a->tsm);
 	if (err == ERR_NOMEM) /* the others execute it: so must we, from the log, when we can */
@@ -232,6 +242,8 @@ static int reopen(struct kv_apply *a)
 	a->tsm = NULL;
 	a->leading = false;
 	err = apply_epoch_load(a->engine, &a->epoch, &a->vacant);
+	if (!err)
+		err = apply_history_load(a->engine, &a->history);
 	if (!err && !a->vacant)
 		err = store_engine_load(&a->store);
 	if (err == ERR_NOT_FOUND)
@@ -557,6 +569,10 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 		after_damage(a, job);
 	job->applied = kv_apply_applied(a);
 	job->epoch = a->epoch;
+	if (kv_job_shows_state(job)) {
+		(void)buf_set(&job->history, buf_slice(&a->history));
+		buf_must(&job->history);
+	}
 	job->unreadable |= job->kind == KV_JOB_CHECKSUM && job->err == ERR_CORRUPT;
 	job->stuck = a->failed != 0;
 	job->fatal = job->stuck || err;
@@ -597,6 +613,8 @@ static int load_state(struct kv_apply *a, const struct kv_apply_config *cfg)
 	a->epoch = first_epoch(cfg);
 	a->born = !kv_layout_group(cfg->layout, cfg->group);
 	err = apply_epoch_load(a->engine, &a->epoch, &a->vacant);
+	if (!err)
+		err = apply_history_load(a->engine, &a->history);
 	if (err || a->vacant)
 		return err;
 	err = store_engine_load(&a->store);
@@ -657,6 +675,7 @@ void kv_apply_close(struct kv_apply *a)
 		return;
 	tsm_close(a->tsm);
 	apply_watch_release(&a->watch);
+	buf_release(&a->history);
 	store_engine_release(&a->store);
 	engine_group_close(a->engine);
 	mem_free(a);
@@ -676,6 +695,11 @@ bool kv_apply_epoch(const struct kv_apply *a, struct paxos_epoch *out)
 {
 	*out = a->epoch;
 	return !a->vacant;
+}
+
+struct slice kv_apply_history(const struct kv_apply *a)
+{
+	return buf_slice(&a->history);
 }
 
 struct engine_group *kv_apply_engine(struct kv_apply *a)

@@ -133,12 +133,14 @@ struct kv_job {
 	struct buf out, facts;
 	struct buf roster; /* of meta, if the job may have changed it */
 	struct buf scrub;  /* the entry's CHECK command; of KV_JOB_LEADING: the one applied last */
+	struct buf history; /* of the state, if kv_job_shows_state() */
 	struct paxos_epoch epoch;
 	struct kv_apply_stats stats; /* `tsm`: after every job that is not fatal */
 };
 
 struct kv_job *kv_job_new(enum kv_job_kind kind, struct kv_apply *a);
 void kv_job_free(struct kv_job *job); /* takes NULL */
+bool kv_job_shows_state(const struct kv_job *job); /* the replica may go on from that state */
 
 struct kv_apply_config {
 	uint32_t group;
@@ -166,6 +168,7 @@ uint64_t kv_apply_applied(const struct kv_apply *a); /* the apply thread only, o
 int kv_apply_failed(const struct kv_apply *a); /* the same; non-zero: only an install helps */
 /* The same: the epoch of the state. False: there is no state, or only a tombstone. */
 bool kv_apply_epoch(const struct kv_apply *a, struct paxos_epoch *out);
+struct slice kv_apply_history(const struct kv_apply *a); /* the same; dies with the next job */
 struct engine_group *kv_apply_engine(struct kv_apply *a); /* for what engine.h allows elsewhere */
 
 /* The state of a group before slot 1: the same bytes on every member (apply_format.c). Inside a

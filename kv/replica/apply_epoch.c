@@ -17,13 +17,28 @@ int apply_epoch_load(struct engine_group *g, struct paxos_epoch *epoch, bool *re
 	return err == ERR_NOT_FOUND ? 0 : err;
 }
 
-int apply_roster_load(struct engine_group *g, struct buf *out)
+static int load_optional(struct engine_group *g, const char *key, struct buf *out)
 {
-	int err = engine_get(g, TABLE_STATE, slice_str(STORE_KEY_ROSTER), out);
+	int err = engine_get(g, TABLE_STATE, slice_str(key), out);
 
 	if (err)
 		buf_reset(out);
 	return err == ERR_NOT_FOUND ? 0 : err;
+}
+
+int apply_roster_load(struct engine_group *g, struct buf *out)
+{
+	return load_optional(g, STORE_KEY_ROSTER, out);
+}
+
+int apply_history_load(struct engine_group *g, struct buf *out)
+{
+	int err = load_optional(g, STORE_KEY_HISTORY, out);
+
+	if (paxos_history_ok(buf_slice(out), engine_applied(g)))
+		return err;
+	buf_reset(out);
+	return ERR_CORRUPT;
 }
 
 void apply_stop(struct engine_group *g, const struct paxos_entry *e, struct paxos_epoch *epoch)

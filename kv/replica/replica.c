@@ -223,6 +223,7 @@ int kv_replica_new(const struct kv_replica_config *cfg, struct kv_replica **out)
 	RB_INIT(&r->watches);
 	pc.read_entry = read_entry;
 	pc.read_ctx = r;
+	pc.history_level = KV_LEVEL_HISTORIES;
 	err = paxos_new(&pc, &r->paxos);
 	if (err) {
 		mem_free(r);
@@ -242,6 +243,7 @@ void kv_replica_free(struct kv_replica *r)
 	paxos_free(r->paxos);
 	mem_free(r->marks);
 	buf_release(&r->scratch);
+	buf_release(&r->state_history);
 	mem_free(r);
 }
 
@@ -292,6 +294,8 @@ int kv_replica_start(struct kv_replica *r, const struct kv_time *t)
 	r->applied = r->scheduled = applied;
 	if (applied > r->restored_slot)
 		r->restored_slot = applied;
+	if (!r->dormant)
+		paxos_restore_history(r->paxos, kv_apply_history(r->apply), applied);
 	err = paxos_start(r->paxos, applied, fresh, t->mono_ns);
 	paxos_status(r->paxos, t->mono_ns, &s);
 	if (!err && s.log_start > r->restored_cut + 1) /* if the engine is lost, the log must say so */
@@ -314,21 +318,25 @@ static void warm_up(const struct kv_replica *r)
 
 /* Entries that the disk has no room for count as lost on the way; the leader is heard all the same. It
  * sends them again. */
-void kv_replica_message(struct kv_replica *r, const struct paxos_message *m,
-			const struct kv_time *t)
+enum paxos_verdict kv_replica_message(struct kv_replica *r, const struct paxos_message *m,
+				      const struct kv_time *t)
 {
 	struct paxos_message bare = *m;
 	struct paxos_event ev = {.kind = PAXOS_EV_MESSAGE, .message = m};
+	struct paxos_update up;
 
 	warm_up(r);
 	if (votes(r) && !kv__space_for_message(r, m, t)) {
 		if (m->type == PAXOS_LEARN)
-			return;
+			return PAXOS_UNKNOWN;
 		bare.count = 0;
 		bare.entries = NULL;
 		ev.message = &bare;
 	}
-	step(r, &ev, t);
+	if (kv__step(r, &ev, t, &up) != 0)
+		return PAXOS_UNKNOWN;
+	kv__history_hear(r, m, t);
+	return up.verdict;
 }
 
 bool kv_replica_synced(struct kv_replica *r, uint64_t batch, const struct kv_time *t)
@@ -384,6 +392,8 @@ void kv_replica_peer(struct kv_replica *r, uint32_t node, bool up, const struct 
 {
 	struct paxos_event ev = {.kind = up ? PAXOS_EV_PEER_UP : PAXOS_EV_PEER_DOWN, .node = node};
 
+	if (up)
+		kv__history_peer_up(r, node);
 	step(r, &ev, t);
 }
 
@@ -422,6 +432,7 @@ void kv_replica_installed(struct kv_replica *r, uint64_t slot, const struct kv_t
 	if (slot <= r->scheduled && !r->dormant)
 		return; /* the log has overtaken it: its entries are under way, or applied */
 	ev.epoch = &r->state_epoch;
+	ev.history = &r->state_history;
 	r->dormant = false;
 	r->applied = r->scheduled = slot;
 	step(r, &ev, t);
@@ -483,6 +494,8 @@ void kv_replica_done(struct kv_replica *r, struct kv_job *job, const struct kv_t
 	}
 	r->apply_deadline_ns = job->deadline_ns;
 	r->state_epoch = job->epoch;
+	if (kv_job_shows_state(job))
+		buf_move(&r->state_history, &job->history);
 	if (!job->fatal) {
 		const struct tsm_stats *s = &job->stats.tsm;
 

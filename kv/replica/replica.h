@@ -110,8 +110,13 @@ int kv_replica_start(struct kv_replica *r, const struct kv_time *t);
 
 /* ---- what happens to it ---- */
 
-void kv_replica_message(struct kv_replica *r, const struct paxos_message *m,
-			const struct kv_time *t);
+/* Asks @node for a verdict on this history. kv_replica_message returns it. */
+void kv_replica_compare(struct kv_replica *r, uint32_t node, const struct kv_time *t);
+/* @repair_floor: no earlier state may replace a forked one; 0 for PAXOS_ORDINARY. */
+void kv_replica_set_side(struct kv_replica *r, enum paxos_side side, uint64_t repair_floor);
+
+enum paxos_verdict kv_replica_message(struct kv_replica *r, const struct paxos_message *m,
+				      const struct kv_time *t);
 bool kv_replica_synced(struct kv_replica *r, uint64_t batch,
 		       const struct kv_time *t); /* true: it had waited for that */
 void kv_replica_tick(struct kv_replica *r, const struct kv_time *t); /* paxos and tsm deadlines */

@@ -222,6 +222,8 @@ int kv_replica_may_repair(const struct kv_replica *r, uint64_t slot)
 {
 	struct paxos_status s;
 
+	if (slot < r->repair_floor)
+		return ERR_STALE;
 	if (slot >= r->applied)
 		return 0;
 	paxos_status(r->paxos, 0, &s);
@@ -247,6 +249,7 @@ void kv_replica_repaired(struct kv_replica *r, uint64_t slot, const struct kv_ti
 		.kind = PAXOS_EV_SNAPSHOT_INSTALLED, .slot = slot, .epoch = &r->state_epoch};
 
 	CHECK(r->refused && slot >= r->applied);
+	ev.history = &r->state_history;
 	r->applied = slot;
 	r->unreadable_slot = 0;
 	r->dormant = false;
@@ -255,6 +258,7 @@ void kv_replica_repaired(struct kv_replica *r, uint64_t slot, const struct kv_ti
 	} else if (!r->silent) { /* the log may have values below that slot that were never chosen */
 		r->restored_cut = slot;
 		r->io->log_truncate(r->io_ctx, r->group, slot + 1);
+		paxos_restore_history(r->paxos, buf_slice(&r->state_history), slot);
 		(void)start_at(r, &r->state_epoch, t);
 	}
 	kv_replica_cleared(r, t);

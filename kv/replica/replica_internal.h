@@ -148,6 +148,11 @@ struct kv_replica {
 	bool tick_scheduled;
 	size_t message_count, message_bytes; /* jobs under way */
 
+	/* histories: replica_history.c */
+	struct buf state_history; /* as of the last job that showed it */
+	uint64_t reconnected;	  /* while it serves: a bit for each such peer, by its id */
+	uint64_t repair_floor;	  /* non-zero: it is forked */
+
 	/* damage: replica_damage.c */
 	enum kv_damage damage;
 	bool stuck; /* as in struct kv_job */
@@ -274,5 +279,9 @@ void kv__watch_fail(struct kv_replica *r, int err); /* after kv__read_fail */
 struct cell_set *kv__cells_take(struct kv_replica *r, struct paxos_entry *e); /* NULL: none */
 /* Decodes a replayed entry that has cells. *@out is NULL if one of them is damaged. */
 int kv__cells_restore(struct kv_replica *r, const struct wal_record *rec, struct paxos_entry **out);
+
+/* ---- replica_history.c ---- */
+void kv__history_peer_up(struct kv_replica *r, uint32_t node);
+void kv__history_hear(struct kv_replica *r, const struct paxos_message *m, const struct kv_time *t);
 
 #endif

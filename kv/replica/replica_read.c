@@ -162,8 +162,10 @@ void kv_replica_read_stale(struct kv_replica *r, const struct kv_caller *c, stru
 	int err = kv_stale_read_decode(body, &max_stale_ns, &part);
 
 	if (!err)
-		err = read_new(r, paxos_staleness_ns(r->paxos, t->mono_ns) <= max_stale_ns, part,
-			       part.len, &q);
+		err = read_new(r,
+			       !r->repair_floor &&
+				       paxos_staleness_ns(r->paxos, t->mono_ns) <= max_stale_ns,
+			       part, part.len, &q);
 	if (err) {
 		kv__reply(r, c, err, (struct slice){0});
 		return;

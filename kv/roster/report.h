@@ -28,7 +28,7 @@ struct kv_group_report {
 	uint64_t copied; /* bytes of a snapshot so far */
 	uint64_t to_copy, copy_rate; /* its remaining bytes, and bytes a second; 0 below level 5 */
 	uint32_t kept;	  /* a node whose copy differs and is kept, this one first; or 0 */
-	bool forked;	  /* this copy is kept because it has another history */
+	bool forked;	  /* that copy is kept because it has another history */
 	bool unconfirmed; /* this copy has yet to compare its tally with a majority */
 
 	/* with KV_HOLDS_STATE */

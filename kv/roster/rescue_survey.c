@@ -33,6 +33,9 @@ static const char *trouble(int err)
 {
 	if (err == ERR_STALE)
 		return "it has restarted, or another rescue has begun";
+	if (err == ERR_IDENTITY)
+		return "it has another history than other survivors: stop the nodes of one side, and "
+		       "add them to --dead; see `paxfs health`";
 	return err == ERR_BUSY ? "its disk is slow or full" : err_text(err);
 }
 

@@ -15,6 +15,7 @@ static const struct {
 	[HEALTH_CLONE] = {"clone", "docs/troubleshooting.md#clone"},
 	[HEALTH_BAD_DISK] = {"one-bad-disk", "docs/troubleshooting.md#one-bad-disk"},
 	[HEALTH_NODE_DOWN] = {"node-down", "docs/operations.md#5-replace-a-dead-machine-or-disk"},
+	[HEALTH_FORKED] = {"forked-history", "docs/rescue.md#two-histories"},
 	[HEALTH_KEPT_COPY] = {"kept-copy", "docs/scrubbing.md#copies-that-differ"},
 	[HEALTH_COPIES] = {"copies", "docs/operations.md#5-replace-a-dead-machine-or-disk"},
 	[HEALTH_LOST_CHANGES] = {"lost-changes", "docs/troubleshooting.md#lost-changes"},

@@ -18,6 +18,7 @@ enum health_level { HEALTH_OK, HEALTH_WARNING, HEALTH_CRITICAL, HEALTH_UNKNOWN }
 
 enum health_trouble { /* causes stand before their effects */
 	HEALTH_UNSEEN,
+	HEALTH_FORKED,
 	HEALTH_LOST_MAJORITY,
 	HEALTH_FULL,
 	HEALTH_CLONE,

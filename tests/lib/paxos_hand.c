@@ -184,6 +184,7 @@ int hand_step(struct hand *h, struct paxos_event *ev)
 	h->truncate_below = up.truncate_below;
 	h->snapshot_from = up.snapshot_from;
 	h->role_changed = up.role_changed;
+	h->verdict = up.verdict;
 	return 0;
 }
 

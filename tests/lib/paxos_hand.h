@@ -50,6 +50,7 @@ struct hand {
 	uint64_t proposed_slot, truncate_below;
 	uint32_t snapshot_from;
 	bool role_changed;
+	enum paxos_verdict verdict;
 };
 
 /* Nodes 1..@members with ids as their place in succession. */

@@ -246,7 +246,7 @@ static void check_sender(const struct paxos_message *m)
 {
 	const struct sim_epoch *e = sim_epoch_find(m->group, m->epoch);
 
-	if (m->type != PAXOS_LEARN && m->type != PAXOS_LEARN_REQUEST &&
+	if (m->type != PAXOS_LEARN && m->type != PAXOS_LEARN_REQUEST && m->type != PAXOS_COMPARE &&
 	    (!e || !kv_members_have(&e->members, m->from) || !kv_members_have(&e->members, m->to)))
 		sim_violation("group %u: a learner takes part: message %u from node %u to node %u",
 			      m->group, m->type, m->from, m->to);

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "tests/sim/faults/sim_lease_blows.h"
+#include "tests/sim/faults/sim_fork.h"
 #include "tests/sim/faults/sim_nemesis.h"
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/faults/sim_rot.h"
@@ -493,6 +494,8 @@ static void last_acts(uint64_t seed, const struct sim_swarm_options *o)
 		sim_filler_trial();
 	if (!struck && scrubs(seed, o))
 		sim_scrub_plant();
+	else if (!struck && sim_draws(SIM_GEN_GUARDED) && o->profile == SIM_SWARM)
+		sim_fork_run();
 }
 
 static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judged)

@@ -99,6 +99,7 @@ static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_gr
 					.settled = kv__is_settled(g, &s),
 					.serving = kv_replica_serving(g->replica)};
 	kv__copy_report(g, out);
+	kv__fork_report(g, out);
 	for (uint32_t i = 0; i < s.member_count; i++) {
 		out->members.ids[i] = s.members[i].node;
 		out->silent_ns[i] = s.members[i].silent_ns;

@@ -169,6 +169,9 @@ static int examine(struct node_group *g, const struct kv_caller *c, const struct
 	const struct examination e = {*c, q->slot, q->mark != 0};
 	struct kv_job *job;
 
+	for (uint32_t i = 0; i < g->fork.rivals.count; i++)
+		if (!q->halt.dead.has[g->fork.rivals.ids[i]])
+			return ERR_IDENTITY; /* the rescue would mix two histories */
 	if (g->node->job_calls >= KV_JOB_CALLS_MAX)
 		return ERR_BUSY;
 	g->node->job_calls++;

@@ -127,7 +127,8 @@ static bool tend_group(struct node_group *g, const struct kv_time *t)
 	if (g->membership.retiring || ((held || g->membership.has_rubbish) && is_obsolete(g, &s))) {
 		if (!g->membership.retiring && !copy_may_drop(kv__copy(g)))
 			return false;
-		retire(g, t);
+		if (g->membership.retiring || kv__fork_may_retire(g))
+			retire(g, t);
 		return true;
 	}
 	if (damage)
@@ -155,6 +156,8 @@ static void on_timer(struct env_timer *timer)
 		return;
 	if (kv__is_marked(n)) {
 		kv__roster_save(n);
+		if (kv__forks_tend(n))
+			wait = SOON_NS;
 		for (uint32_t i = 0; n->roster.level > 1 && i < n->group_count; i++)
 			if (tend_group(n->list[i], &t))
 				wait = SOON_NS;

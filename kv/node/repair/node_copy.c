@@ -11,6 +11,8 @@
 
 static enum copy_condition condition_of(const struct node_group *g)
 {
+	if (fork_keeps(&g->fork))
+		return COPY_FORKED;
 	switch (kv_replica_damage(g->replica, NULL)) {
 	case KV_UNREADABLE:
 		return COPY_UNREADABLE;
@@ -62,7 +64,6 @@ void kv__copy_report(const struct node_group *g, struct kv_group_report *out)
 	const struct copy *c = kv__copy(g);
 
 	out->kept = copy_may_drop(c) ? dispute_first_rival(&c->dispute) : g->node->cfg.id;
-	out->forked = c->is.condition == COPY_FORKED;
 	out->unconfirmed = kv__has(g->node, KV_FEATURE_TALLIES) && c->is.held && c->is.applied > 0 &&
 			   c->is.condition == COPY_SOUND &&
 			   engine_tally_state(engine_of(g)) != TALLY_TRUSTED;
@@ -160,9 +161,11 @@ int kv__copy_discard(struct node_group *g)
 		return ERR_NOT_FOUND;
 	if (c->is.only_copy || c->is.halted)
 		return ERR_CONDITION;
+	if (!fork_may_discard(&g->fork, t.mono_ns))
+		return ERR_STALE;
 	log_warn("group=%u: an operator has discarded this copy", g->id);
 	dispute_end(&g->repair.copy.dispute);
-	if (c->is.held && c->is.member)
+	if (c->is.held && (c->is.member || c->is.condition == COPY_FORKED))
 		kv_replica_diverged(g->replica, "discarded by an operator", &t);
 	kv__copies_tend(g->node);
 	kv__touch(g);

@@ -229,6 +229,7 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(BANNED, "calls refused after confirmation")                                              \
 	X(SMALL_DISKS, "seeds with small disks")                                                   \
 	X(DISKS_ENLARGED, "seeds that needed larger disks")                                        \
+	X(FORK, "old copies while their witnesses are down")                                       \
 	X(OLD_COPY, "data directories rolled back")
 
 enum sim_fault {

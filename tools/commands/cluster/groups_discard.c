@@ -40,7 +40,8 @@ static int check(const struct census *c, uint32_t group, uint32_t node)
 				 group);
 	if (!has_source(c, group, node))
 		return cli_error(CLI_FAILED,
-				 "no other member of group %u has a sound copy now: see `paxfs nodes`",
+				 "no other member of group %u has a sound copy now: see `paxfs nodes`. "
+				 "If no majority is left, only `paxfs rescue` helps",
 				 group);
 	return CLI_OK;
 }
@@ -77,6 +78,11 @@ static int tell_node(struct steering *s)
 	if (err == ERR_CONDITION)
 		return cli_error(CLI_FAILED, "node %u has the only copy, or waits for a rescue",
 				 s->request.node);
+	if (err == ERR_STALE)
+		return cli_error(CLI_FAILED,
+				 "node %u hears no leader whose history it can take over: try again, or "
+				 "give up all its copies with `paxfs nodes replace %u`",
+				 s->request.node, s->request.node);
 	return err ? cli_failure(s->session, err, &(struct msg){""}) : CLI_OK;
 }
 

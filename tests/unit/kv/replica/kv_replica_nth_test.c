@@ -25,7 +25,7 @@ static void end_process(int err, const char *what)
 	abort();
 }
 
-FAULT_WRAP(fault, kv_replica_message,
+FAULT_WRAP_RESULT(fault, enum paxos_verdict, kv_replica_message,
      (struct kv_replica * r, const struct paxos_message *m, const struct kv_time *t), (r, m, t))
 FAULT_WRAP(fault, kv_replica_tick, (struct kv_replica * r, const struct kv_time *t), (r, t))
 FAULT_WRAP(fault, kv_replica_peer, (struct kv_replica * r, uint32_t n, bool up, const struct kv_time *t),

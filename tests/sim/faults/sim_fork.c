@@ -1,0 +1,266 @@
+/* The *old* node and the *witnesses* choose entries while the *laggards* are down. The old node is
+ * rolled back, and goes on with the laggards. Then the witnesses return. */
+#include "tests/sim/faults/sim_fork.h"
+
+#include "base/bytes.h"
+#include "kv/kv.h"
+#include "kv/node/node_internal.h"
+#include "tests/sim/faults/sim_rescue.h"
+#include "tests/sim/sim_members.h"
+#include "tests/sim/sim_swarm.h"
+#include "tests/sim/workloads/sim_filler.h"
+#include "tests/sim/world/sim_disk.h"
+
+#define OWED_NS (120 * NS_PER_S)
+
+enum role { OLD = 1, WITNESS = 2, LAGGARD = 4, ALL = 7 };
+
+#define FOR_EACH(n, roles)                                                                         \
+	for (struct sim_node *(n) = next_of(NULL, roles); (n); (n) = next_of(n, roles))
+
+bool sim_fork_begun;
+
+static struct {
+	enum role roles[SIM_NODES_MAX + 1];
+	uint64_t common[SIM_GROUPS_MAX]; /* the other side has nothing above this slot */
+	uint64_t kept[SIM_NODES_MAX + 1][SIM_GROUPS_MAX]; /* the slot of a forked copy; or 0 */
+	struct sim_machine machine;
+	struct sim_client_env env;
+	struct sim_proc *writer;
+} plot;
+
+static struct sim_node *next_of(const struct sim_node *n, unsigned roles)
+{
+	for (uint32_t id = n ? n->id + 1 : 1; id <= sim_cluster.machines; id++)
+		if (plot.roles[id] & roles)
+			return &sim_cluster.nodes[id];
+	return NULL;
+}
+
+static struct paxos_status status_of(const struct sim_node *n, uint32_t group)
+{
+	struct paxos_status s;
+
+	kv_replica_status(n->kv->list[group]->replica, 0, &s);
+	return s;
+}
+
+static void await(bool (*done)(void), const char *complaint)
+{
+	if (!sim_run_until(done, OWED_NS))
+		sim_violation("fork: %s", complaint);
+}
+
+/* ---- nodes and writers ---- */
+
+static bool all_have_settled(void)
+{
+	FOR_EACH(n, ALL)
+		if (n->proc && (!n->kv || n->stopping))
+			return false;
+	return true;
+}
+
+static void start(unsigned roles)
+{
+	FOR_EACH(n, roles) {
+		n->refused = false;
+		sim_node_start(n);
+	}
+	await(all_have_settled, "a node does not start");
+}
+
+static void crash(unsigned roles)
+{
+	FOR_EACH(n, roles) {
+		n->refused = true; /* nothing else starts it */
+		sim_node_kill(n);
+	}
+}
+
+static void write_keys(struct sim_client_env *e)
+{
+	struct kv_client *kv = sim_filler_connect(e, "forker", 0);
+
+	for (uint64_t left = sim_below(4) ? sim_below(30) : 300; left > 0; left--) {
+		uint8_t key[TXN_KEY_HEAD] = {[TXN_KEY_HEAD - 1] = 'Z'}, value[200] = {0};
+		struct txn_result result;
+		struct txn_mini m;
+
+		be16_put(key, (uint16_t)sim_below(TXN_PLACES));
+		be64_put(value, sim_random());
+		txn_mini_init(&m);
+		txn_result_init(&result);
+		txn_put(&m, slice_of(key, sizeof(key)), slice_of(value, sizeof(value)));
+		if (txn_exec(kv_client_executor(kv), &m, &result) != 0)
+			sim_violation("fork: a write fails");
+		txn_result_release(&result);
+		txn_mini_release(&m);
+	}
+	kv_client_close(kv);
+}
+
+static bool has_written(void)
+{
+	for (uint32_t group = 0; group <= sim_groups(); group++)
+		if (!sim_cluster_leader(group))
+			return false;
+	return plot.writer->dead;
+}
+
+static void write_some(void)
+{
+	plot.env.fn = write_keys;
+	plot.writer = sim_proc_start("forker", &plot.machine, sim_client_main, &plot.env);
+	await(has_written, "the majority does not serve");
+}
+
+/* ---- the fork ---- */
+
+static bool cast(void)
+{
+	const struct sim_cluster_config *c = &sim_cluster.cfg;
+	uint32_t first = (uint32_t)sim_below(c->nodes);
+
+	if (c->members_min || c->nodes < 3 || c->replicas != c->nodes || c->disks == SIM_DISKS_SMALL ||
+	    !kv_has(sim_level_in_force(), KV_FEATURE_HISTORIES))
+		return false;
+	for (uint32_t i = 0; i < c->nodes; i++)
+		plot.roles[1 + (first + i) % c->nodes] = i == 0 ? OLD : i % 2 ? WITNESS : LAGGARD;
+	FOR_EACH(n, ALL)
+		if (n->damaged || !sim_node_well(n))
+			return false;
+	return true;
+}
+
+/* Mostly as if they had crashed before they saved `peers`: then no greeting fences the old node. */
+static void stop_witnesses(const struct sim_node *old)
+{
+	bool forget = sim_chance(750000);
+
+	sim_run(sim_now() + NS_PER_S);
+	FOR_EACH(n, WITNESS) {
+		struct node_peer *p = kv__peer(n->kv, sim_node_identity(old).id);
+
+		for (uint32_t group = 0; group <= sim_groups(); group++) {
+			uint64_t applied = status_of(n, group).applied;
+
+			plot.kept[n->id][group] = applied > plot.common[group] ? applied : 0;
+			if (forget)
+				p->acks[group] = (struct kv_acks){.group = group};
+		}
+		n->refused = true;
+		sim_node_stop(n);
+	}
+	await(all_have_settled, "a node does not stop");
+}
+
+static void split(struct sim_node *old)
+{
+	struct sim_disk *copy;
+
+	FOR_EACH(n, OLD | LAGGARD)
+		for (uint32_t group = 0; group <= sim_groups(); group++)
+			if (status_of(n, group).last > plot.common[group])
+				plot.common[group] = status_of(n, group).last;
+	crash(OLD | LAGGARD);
+	copy = sim_disk_copy(old->machine.disk);
+	start(OLD);
+	write_some();
+	crash(OLD);
+	stop_witnesses(old);
+	sim_trace("node %u returns from an old copy, and its witnesses are down", old->id);
+	sim_fork_begun = sim_rescue_forked = sim_lease_unchecked = old->damaged = true;
+	sim_disk_restore(old->machine.disk, copy);
+	sim_disk_free(copy);
+	for (uint64_t reigns = sim_between(1, 3); reigns > 0; reigns--) {
+		start(OLD | LAGGARD);
+		write_some();
+		if (reigns > 1)
+			crash(OLD | LAGGARD);
+	}
+}
+
+/* ---- the judge ---- */
+
+static bool all_are_kept(void)
+{
+	bool all = true;
+
+	FOR_EACH(n, WITNESS) {
+		for (uint32_t group = 0; group <= sim_groups(); group++) {
+			uint64_t slot = plot.kept[n->id][group];
+
+			if (slot && status_of(n, group).applied != slot)
+				sim_violation("fork: group %u of node %u goes on", group, n->id);
+			all &= !slot || n->kv->list[group]->fork.stage == FORK_KEPT;
+		}
+	}
+	return all;
+}
+
+static void discard_all(struct sim_client_env *e)
+{
+	FOR_EACH(n, WITNESS) {
+		for (uint32_t group = 0; n->kv && group <= sim_groups(); group++) {
+			struct buf body = BUF_INIT, reply = BUF_INIT;
+
+			if (n->kv->list[group]->fork.stage != FORK_KEPT)
+				continue;
+			buf_add_slice(&body, slice_str(KV_SCRUB_DISCARD));
+			enc_u64(&body, group);
+			enc_u64(&body, n->kv->cfg.id);
+			(void)kv_client_admin(e->transport, loop_env(e->loop), n->kv->address, KV_SCRUB,
+					      buf_slice(&body), NS_PER_S, &reply);
+			buf_release(&body);
+			buf_release(&reply);
+		}
+	}
+}
+
+static bool all_are_replaced(void)
+{
+	bool all = true;
+
+	FOR_EACH(n, WITNESS)
+		for (uint32_t group = 0; group <= sim_groups(); group++)
+			all &= n->kv->list[group]->fork.stage == FORK_NONE;
+	plot.env.fn = discard_all;
+	if (!all && plot.writer->dead)
+		plot.writer = sim_proc_start("operator", &plot.machine, sim_client_main, &plot.env);
+	return all && plot.writer->dead;
+}
+
+static bool is_converged(void)
+{
+	return all_are_replaced() && sim_cluster_converged() == 1;
+}
+
+void sim_fork_run(void)
+{
+	struct sim_node *old = cast() ? next_of(NULL, OLD) : NULL;
+
+	if (!old)
+		return;
+	sim_fault_note(SIM_FAULT_FORK);
+	sim_machine_init(&plot.machine, SIM_RESCUE_MACHINE, NULL);
+	split(old);
+	start(WITNESS);
+	await(all_are_kept, "a copy with another history does not stop");
+	sim_run(sim_now() + 2 * NS_PER_S);
+	crash(WITNESS);
+	start(WITNESS);
+	await(all_are_kept, "a restart forgets it");
+	if (old->kv->fenced) /* neither side has a majority */
+		return;
+	write_some();
+	await(all_are_kept, "a kept copy takes part again");
+	(void)sim_run_until(all_are_replaced, sim_below(NS_PER_S));
+	crash(WITNESS);
+	start(WITNESS);
+	await(all_are_replaced, "a discarded copy is not replaced");
+	crash(LAGGARD);
+	write_some();
+	start(LAGGARD);
+	await(is_converged, "replicas do not become equal");
+}

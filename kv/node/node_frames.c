@@ -276,6 +276,12 @@ static void on_file_call(struct kv_node *n, const struct node_conn *c, const str
 		n->cfg.files->call(n->cfg.files, &call);
 }
 
+static void on_scrub(struct kv_node *n, const struct kv_caller *c, struct slice body)
+{
+	if (!kv__file_check_request(n, c, body))
+		kv__scrub_request(n, c, body);
+}
+
 static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 {
 	switch (c->type) {
@@ -340,8 +346,7 @@ static void on_call(struct kv_node *n, struct kv_caller *c, struct slice body)
 		on_vitals(n, c, body);
 		break;
 	case KV_SCRUB:
-		if (!kv__file_check_request(n, c, body))
-			kv__scrub_request(n, c, body);
+		on_scrub(n, c, body);
 		break;
 	case KV_FLUSH:
 		kv__flush_request(n, c);

@@ -19,7 +19,7 @@
 	X(PATCHES, "tallies, patches, mends, copies into cells")                                   \
 	X(SPEED, "parts of blocks in batches, growing pauses of claims")                           \
 	X(TURNS, "turns of appends")                                                               \
-	X(GUARDED, "the load whose lock guards other files")                                       \
+	X(GUARDED, "the load whose lock guards other files, forks")                                       \
 	X(LOG_ROT, "rot in the log of a running node")
 
 enum sim_generation {

@@ -14,6 +14,7 @@
 #include "consensus/paxos_private.h"
 #include "kv/replica/apply.h"
 #include "tests/sim/faults/sim_attack.h"
+#include "tests/sim/faults/sim_fork.h"
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/faults/sim_traps.h"
@@ -356,6 +357,8 @@ int __wrap_paxos_step(struct paxos *p, const struct paxos_event *ev, struct paxo
 		c->audit = (struct paxos_audit){0};
 	c->audited = true;
 	paxos_audit(p, &c->audit);
+	if (up->verdict == PAXOS_DIFFERS && !sim_fork_begun)
+		sim_violation("group %u: node %u has another history", p->cfg.group, ev->message->from);
 	sim_rescue_on_step(p, ev, up);
 	if (sim_rescue_forked)
 		return 0;

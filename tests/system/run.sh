@@ -43,7 +43,7 @@ if [ "$*" = --quick ]; then
 elif [ $# -eq 0 ]; then # the long ones first
 	set -- bad_files versions space kill_nodes tools pages mount_upgrade mount_crash deploy boot leave rolling package huge outage cache_close cache_fsync umount silent_mounts fsck nemesis locks clocks full_disk full_databases cells copies room balance_space txn_faults bad_disk partition slow_links slow unlinked acl coherence \
 		metrics closed rotate bulk credentials snapshots txn rights rescue clones views snapshot_mount exports subdir csi_node csi_handover clients handles elastic shards healing machines health blocks bad_tables bad_sectors range_deletes rot console pauses bundle troubles steer_input shards_input node_down \
-		volumes leases attributes names kill_mount anchor scrub tallies kept forks catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly backup watch library textbook benchmark embedded spelling advice messages stale file_times
+		volumes leases attributes names kill_mount anchor scrub tallies kept forks bad_log lost_locks catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly backup watch library textbook benchmark embedded spelling advice messages stale file_times
 fi
 for name in "$@"; do
 	[ -f "$here/$name.sh" ] || cannot "no such test: $name"

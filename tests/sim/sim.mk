@@ -15,7 +15,7 @@ SIM_WRAP := wal__damaged kv_roster_add_group engine_space space_plan space_settl
 	txn__store_put txn__store_del txn__carry_out txn__single_run txn__history_keep \
 	kv__snap_survey kv_lessor_admit kv_lessor_settle kv_lessor_grant kv__send_news kv_replica_leased \
 	tsm_begin_entry engine_put engine_del net_listen datadir_write kv__installed_write \
-	kv__tally_tend engine__tally_verify engine__reader_open \
+	kv__tally_tend kv__copy_report engine__tally_verify engine__reader_open \
 	engine_snapshot_next kv__gate_passes net_send kv_steer_call kv_steer_decode kv_report_encode \
 	kv_scrubber_vote kv_scrubber_tick kv__session_end tsm_config_default tsm_page_decode \
 	kv_client_bury kv_client_claims kv_client_forget kv_client_resume_leases kv__defer_expires hold__need_space hold__reap_claimed \

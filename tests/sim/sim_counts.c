@@ -25,6 +25,13 @@ SIM_WRAP(void, kv__tally_tend, (struct kv_node * n))
 		__real_kv__tally_tend(n);
 }
 
+/* A node that counts nothing has no tally for which a move could wait. */
+SIM_WRAP(void, kv__copy_report, (const struct node_group *g, struct kv_group_report *out))
+{
+	__real_kv__copy_report(g, out);
+	out->unconfirmed &= sim_draws(SIM_GEN_PATCHES);
+}
+
 /* ---- short scans ---- */
 
 static void seek_too_far(struct engine_source *s, struct engine_pos from)

@@ -100,7 +100,8 @@ int groups_discard(struct steering *s)
 		return rc;
 	member = kv_members_have(&s->census->roster.groups[group].members, node);
 	return steering_tell(
-		s, json_pack("{s:i, s:i, s:b}", "group", (int)group, "node", (int)node, "member", member),
+		s,
+		json_pack("{s:i, s:i, s:b}", "group", (int)group, "node", (int)node, "member", member),
 		"node %u %s its copy of group %u%s", node, member ? "replaces" : "deletes", group,
 		member ? "; when `paxfs nodes` shows no repair, run `paxfs scrub --wait`" : "");
 }

@@ -218,7 +218,8 @@ static void store_deferral(struct kv_client *c)
 		return;
 	c->locks.unsure = err != 0;
 	if (err)
-		c->locks.retry_ns = env_mono_ns(c->cfg.env) + (err == ERR_ACCESS ? REFUSAL_NS : period_ns);
+		c->locks.retry_ns =
+			env_mono_ns(c->cfg.env) + (err == ERR_ACCESS ? REFUSAL_NS : period_ns);
 }
 
 void kv_client_note_locks(struct kv_client *c, bool any)

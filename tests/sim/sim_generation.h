@@ -19,8 +19,9 @@
 	X(PATCHES, "tallies, patches, mends, copies into cells")                                   \
 	X(SPEED, "parts of blocks in batches, growing pauses of claims")                           \
 	X(TURNS, "turns of appends")                                                               \
-	X(GUARDED, "the load whose lock guards other files, forks")                                       \
-	X(LOG_ROT, "rot in the log of a running node")
+	X(GUARDED, "the load whose lock guards other files, forks")                                \
+	X(LOG_ROT, "rot in the log of a running node")                                             \
+	X(LOCK_DEFERRALS, "deferred expiry for holders of locks")
 
 enum sim_generation {
 	SIM_GEN_NONE,

@@ -361,6 +361,7 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 				      .piece_items = m->piece_items,
 				      .session_ns = m->session_ns,
 				      .deferral_ns = m->deferral_ns,
+				      .lock_deferral_ns = m->lock_deferral_ns,
 				      .session = !hsim_is_upgrading(m)};
 	struct msg msg = {""};
 	struct fs_options o = {.keep_locks = m->keeps_locks};

@@ -59,6 +59,7 @@ struct sim_close_stats {
 	X(DOUBT, "calls excused by a loss") \
 	X(DEFERS, "sessions with a deferral") \
 	X(OUTLIVED, "batches after an overdue renewal") \
+	X(LOCKS_KEPT, "overdue holders of locks that renewed") \
 	X(CLAIM_ENDS, "expiries for a wanted claim") \
 	X(ASKING_ENDS, "expiries for a lock or fsck") \
 	X(REAPED, "orphans deleted at once") \

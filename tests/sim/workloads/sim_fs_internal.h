@@ -187,7 +187,7 @@ struct fsim_mount {
 
 	/* for sim_fsync.h */
 	bool cache_fsync, dropped;
-	uint64_t session_ns, deferral_ns, first_session;
+	uint64_t session_ns, deferral_ns, lock_deferral_ns, first_session;
 	bool was_overdue; /* that session, since its last batch */
 	uint64_t full_until_ns; /* its batches are refused */
 	uint64_t claims_wanted; /* that are counted */

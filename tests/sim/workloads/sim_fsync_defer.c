@@ -3,6 +3,7 @@
 
 #include "kv/kv.h"
 #include "tests/sim/faults/sim_attack.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/workloads/sim_fsync.h"
 
 #define DEFERRAL_NS (90 * NS_PER_S) /* the last checks outwait it */
@@ -14,6 +15,7 @@ void ysim_draw_deferral(struct fsim_mount *m)
 {
 	mounts[m->number - 1] = m;
 	m->deferral_ns = fsim_cfg.defers && m->cache_fsync && sim_chance(800000) ? DEFERRAL_NS : 0;
+	m->lock_deferral_ns = sim_draws(SIM_GEN_LOCK_DEFERRALS) && !m->cache_fsync ? DEFERRAL_NS : 0;
 	m->was_overdue = false;
 	sim_fs_stats.fsync[SIM_FSYNC_DEFERS] += m->deferral_ns != 0;
 }
@@ -35,11 +37,16 @@ SIM_WRAP(uint64_t, kv_client_bury, (struct kv_client * c, struct kv_burial *b))
 
 	for (uint32_t i = 0; i < FSIM_MOUNTS_MAX; i++) {
 		struct fsim_mount *m = mounts[i];
-		const struct kv_deferral *d =
-			m && m->proc && m->fs ? kv_client_deferral(c, m->first_session) : NULL;
+		const struct kv_deferral *d = NULL;
 
-		if (d && d->overdue)
+		if (m && m->proc && m->fs && !m->lost)
+			d = kv_client_deferral(c, fs_session(m->fs));
+		if (d && d->overdue) {
 			m->was_overdue = true;
+		} else if (d && m->lock_deferral_ns && m->was_overdue) {
+			sim_fs_stats.fsync[SIM_FSYNC_LOCKS_KEPT]++;
+			m->was_overdue = false;
+		}
 	}
 	return ns;
 }

@@ -31,7 +31,7 @@ damage() { # damage FILE WAY
 	case $2 in
 	flip) perl -e 'open F, "+<", $ARGV[0] or die; seek F, $ARGV[1], 0; read F, $_, 1;
 		seek F, $ARGV[1], 0; print F $_ ^ "\1"' "$1" "$at" ;;
-	zero) head -c "$(stat -c %s "$1")" /dev/zero | tail -c +$((at / 512 * 512 + 1)) | head -c 512 |
+	zero) dd if="$1" bs=512 skip=$((at / 512)) count=1 status=none | tr -c '\0' '\0' |
 		dd of="$1" bs=512 seek=$((at / 512)) conv=notrunc status=none ;;
 	cut) truncate -s "$at" "$1" ;;
 	remove) rm "$1" ;;
@@ -41,7 +41,7 @@ damage() { # damage FILE WAY
 # The key is the node's identity, and the end of the log may have held a promise or an entry.
 may_refuse() { # may_refuse STATE KIND WAY
 	case $* in
-	'stopped key '* | 'stopped log/*.wal cut' | 'stopped log/*.wal remove') ;;
+	'stopped key '* | 'stopped log/*1.wal cut' | 'stopped log/*1.wal remove') ;;
 	*) return 1 ;;
 	esac
 }
@@ -88,8 +88,10 @@ try_damage() { # try_damage STATE KIND WAY
 		serve 1
 		for n in 1 2; do px put "early$n" -f "$T/value.800K"; done # the second one opens a block file
 		"$PROG/replicasame" "$EP" 60
+		freeze "$(pid_of n1)" # or a compaction may remove the chosen table
 	fi
 	damage "$(path_of "$2")" "$3"
+	if [ "$1" = running ]; then node_kill 1 CONT; fi
 	if [ "$1" = stopped ] && ! starts; then
 		may_refuse "$@" || die "the node does not start"
 		grep '; replace it: .*`' "$LOG" || die "the refusal names no command"
@@ -132,8 +134,8 @@ test_start() {
 	soon tallies_are_confirmed
 	for n in 1 2 3; do kill "$(pid_of n$n)"; done
 	for n in 1 2 3; do node_kill $n TERM; done
-	rm "$T"/data/n?.log "$T"/data/n[23]/engine.reserve
-	cp -a "$T/data" "$T/sound"
+	rm "$T"/data/n?.log
+	cp -a --sparse=always "$T/data" "$T/sound"
 	touch "$T/damages" "$T/refusals"
 }
 test_the_manifest() { try_kinds 'engine/MANIFEST-*' engine/CURRENT; }
@@ -142,7 +144,7 @@ test_other_files_of_the_engine() { try_kinds engine/{'OPTIONS-*',IDENTITY,SEAL,L
 test_block_files() {
 	if [ -d "$T/sound/n1/blocks" ]; then try_kinds blocks/0; else skip "only ext4 and XFS get block files"; fi
 }
-test_the_log() { try_kinds 'log/*.wal'; }
+test_the_log() { try_kinds 'log/*1.wal' 'log/*2.wal'; } # the active segment, and the spare one
 test_small_files() {
 	local names
 	mapfile -t names < <(find "$T/sound/n1" -maxdepth 1 -type f ! -name engine.reserve -printf '%f\n' | sort)

@@ -109,7 +109,7 @@ enum paxos_verdict { /* on the chosen entries of a message's sender; travels in 
 
 enum paxos_side {
 	PAXOS_ORDINARY,
-	PAXOS_FORKED,	 /* it differs from its group: it takes no entry without proof */
+	PAXOS_FORKED,	 /* it differs from its group: it listens to nobody without a history */
 	PAXOS_DISCARDED, /* the same, and it waits for a state beyond its last slot */
 };
 

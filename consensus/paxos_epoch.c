@@ -187,6 +187,11 @@ void paxos__on_new_state(struct paxos *p, const struct paxos_event *ev)
 	if (p->damaged && e != NULL && e->number == p->cfg.epoch) { /* it may have had to guess */
 		p->cfg.epoch_slot = e->slot;
 		p->cfg.level = e->level;
+		if (p->history.side == PAXOS_DISCARDED) { /* its own epoch may have had other members */
+			p->leader = 0;
+			paxos__epoch_set(p, e);
+			paxos__follow(p);
+		}
 	}
 	if (e != NULL && e->number > p->cfg.epoch)
 		enter(p, e);

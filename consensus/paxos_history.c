@@ -193,7 +193,7 @@ bool paxos__history_admits(struct paxos *p, const struct paxos_message *m)
 		paxos__history_ask(p, m->from);
 		return false;
 	}
-	return !teaches || v != PAXOS_UNKNOWN || p->history.side == PAXOS_ORDINARY;
+	return v != PAXOS_UNKNOWN || p->history.side == PAXOS_ORDINARY;
 }
 
 /* Entries of the replica that has vouched keep this one within that replica's history. */

@@ -128,6 +128,8 @@ static void fetched(struct copy *c, int err, uint64_t now_ns)
 /* A rebuild leaves out a group that it cannot read. */
 static bool allows_rebuild(const struct copy *c, bool was_copied)
 {
+	if (c->is.condition == COPY_FORKED)
+		return !c->is.bad_keys && !c->is.unnamed && !c->is.stuck;
 	return !copy_is_damaged(c) ||
 	       (was_copied && copy_may_drop(c) && !c->is.only_copy && !c->is.fetching);
 }

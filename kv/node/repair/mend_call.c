@@ -28,6 +28,8 @@ int kv__mend_ask(struct node_group *g, uint32_t from, struct apply_mend *m)
 	struct peer_call call = {.type = KV_MEND, .quiet_ns = CALL_NS};
 	int err;
 
+	if (kv_members_have(&g->fork.rivals, from))
+		return ERR_AMNESIA;
 	enc_u64(&call.request, g->id);
 	enc_u64(&call.request, m->key.table);
 	enc_bytes(&call.request, buf_slice(&m->key.bytes));

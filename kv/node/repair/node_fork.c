@@ -5,7 +5,9 @@
 #include "base/logger.h"
 #include "kv/node/node_internal.h"
 
-#define FORKED "forked" /* cluster number | groups whose copy has another history */
+#define FORKED "forked" /* cluster number | {a forked group | count | its rivals}* */
+
+#define COMPARE_NS_MAX (8 * NS_PER_S) /* the longest pause between questions to a source */
 
 static const struct kv_roster_group *listed(const struct node_group *g)
 {
@@ -42,8 +44,10 @@ static void enter(struct node_group *g)
 static void step(struct node_group *g, struct fork_event e)
 {
 	enum fork_stage before = g->fork.stage;
+	uint32_t rivals = g->fork.rivals.count;
 
 	fork_step(&g->fork, &e, env_mono_ns(g->node->env));
+	g->node->forks.unsaved |= before != FORK_NONE && g->fork.rivals.count != rivals;
 	if (g->fork.stage == before)
 		return;
 	enter(g);
@@ -67,16 +71,6 @@ static void look(struct node_group *g)
 
 /* ---- meetings ---- */
 
-/* A copy cannot take its promise back, so it can join no earlier epoch. */
-static bool can_join(const struct node_group *g, const struct paxos_status *s, uint64_t epoch)
-{
-	bool same = epoch == s->epoch && s->member_count == listed(g)->members.count;
-
-	for (uint32_t i = 0; i < s->member_count; i++)
-		same &= kv_members_have(&listed(g)->members, s->members[i].node);
-	return same || epoch > s->epoch;
-}
-
 void kv__fork_meet(struct node_group *g, const struct paxos_message *m, enum paxos_verdict v)
 {
 	bool compares = m->type == PAXOS_COMPARE, placed = kv_roster_places(listed(g), m->from);
@@ -88,6 +82,8 @@ void kv__fork_meet(struct node_group *g, const struct paxos_message *m, enum pax
 	CHECK(m->group == g->id);
 	if (v == PAXOS_UNKNOWN || v == PAXOS_ASKED)
 		return;
+	if (v != PAXOS_DIFFERS && m->from == g->transfer.uncompared)
+		g->transfer.uncompared = 0;
 	if (compares && m->last) { /* the sender is discarded */
 		step(g, e);
 		return;
@@ -97,7 +93,7 @@ void kv__fork_meet(struct node_group *g, const struct paxos_message *m, enum pax
 
 		look(g);
 		e.kind = FORK_DIFFERS;
-		e.succeeds = can_join(g, &s, m->epoch);
+		e.succeeds = m->epoch >= s.epoch; /* it cannot take its promise back */
 		e.beyond = m->commit > s.last;
 	} else if (v == PAXOS_COVERS && kv_members_have(&listed(g)->members, m->from)) {
 		e.kind = FORK_COVERS;
@@ -114,12 +110,38 @@ static void ask_members(struct node_group *g)
 	kv__touch(g);
 }
 
-bool kv__fork_may_retire(struct node_group *g)
+/* The chosen slots whose history it can compare. */
+static uint64_t comparable(const struct node_group *g)
 {
 	const struct paxos_status s = status_of(g);
-	bool compares = g->node->groups[g->id] && s.history && s.epoch >= g->node->roster.rescue.epoch;
+	const struct kv_node *n = g->node;
 
-	if (fork_may_retire(&g->fork, compares ? s.commit : 0, env_mono_ns(g->node->env)))
+	return n->groups[g->id] && s.history && s.epoch >= n->roster.rescue.epoch ? s.commit : 0;
+}
+
+int kv__fork_check_source(struct node_group *g, uint32_t node)
+{
+	int err = 0;
+
+	g->transfer.uncompared = comparable(g) && g->fork.stage != FORK_PASSED ? node : 0;
+	for (uint64_t pause = NS_PER_MS; !err && g->transfer.uncompared; pause *= 2) {
+		const struct node_peer *p = kv__peer(g->node, node);
+		struct kv_time t = kv__now(g->node);
+
+		if (kv_members_have(&g->fork.rivals, node))
+			return ERR_CORRUPT;
+		if (!p || !p->up || pause > COMPARE_NS_MAX)
+			return ERR_UNREACHABLE;
+		kv_replica_compare(g->replica, node, &t);
+		kv__touch(g);
+		err = fiber_sleep(pause);
+	}
+	return err;
+}
+
+bool kv__fork_may_retire(struct node_group *g)
+{
+	if (fork_may_retire(&g->fork, comparable(g), env_mono_ns(g->node->env)))
 		return true;
 	ask_members(g);
 	return false;
@@ -152,9 +174,16 @@ static void save(struct kv_node *n)
 	struct buf b = BUF_INIT;
 
 	enc_u64(&b, n->forks.number);
-	for (uint32_t i = 0; i < n->group_count; i++)
-		if (n->list[i]->fork.stage != FORK_NONE)
-			enc_u64(&b, i);
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		const struct fork *f = &n->list[i]->fork;
+
+		if (f->stage == FORK_NONE)
+			continue;
+		enc_u64(&b, i);
+		enc_u64(&b, f->rivals.count);
+		for (uint32_t k = 0; k < f->rivals.count; k++)
+			enc_u64(&b, f->rivals.ids[k]);
+	}
 	buf_must(&b);
 	n->forks.unsaved = false;
 	kv__file_write(n, FORKED, buf_slice(&b), saved, &n->forks);
@@ -172,7 +201,11 @@ int kv__forks_load(struct kv_node *n, struct msg *m)
 	while (!err && !d.err && dec_rest(&d).len > 0) {
 		struct node_group *g = n->list[dec_u64_max(&d, n->group_count - 1)];
 
-		g->fork.stage = n->groups[g->id] ? FORK_KEPT : FORK_NONE;
+		g->fork.rivals.count = dec_count(&d, GROUP_REPLICAS_MAX);
+		for (uint32_t k = 0; k < g->fork.rivals.count; k++)
+			g->fork.rivals.ids[k] = (uint32_t)dec_u64_max(&d, NODES_MAX - 1);
+		if (n->groups[g->id] || kv_replica_damage(g->replica, NULL)) /* else it is deleted */
+			g->fork.stage = FORK_KEPT;
 		enter(g);
 	}
 	if (!err && d.err)
@@ -186,8 +219,11 @@ int kv__forks_load(struct kv_node *n, struct msg *m)
 static void tend_group(struct node_group *g)
 {
 	const struct kv_members rivals = g->fork.rivals;
+	struct kv_time t = kv__now(g->node);
 
 	look(g);
+	if (g->fork.stage == FORK_KEPT) /* no repair comes, and a rescue takes no stopped copy */
+		(void)kv_replica_resume(g->replica, &t);
 	for (uint32_t i = 0; i < rivals.count; i++)
 		if (!kv_roster_places(listed(g), rivals.ids[i]))
 			step(g, (struct fork_event){.kind = FORK_RESOLVED, .node = rivals.ids[i]});

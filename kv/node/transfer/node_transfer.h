@@ -36,6 +36,7 @@ struct node_transfer {
 };
 
 struct group_transfer {
+	uint32_t uncompared; /* the source whose history kv__fork_check_source() awaits; or 0 */
 	struct snapshot_fetch *fetch; /* NULL: none */
 	uint64_t fetch_after_ns;      /* not before: a fetch has failed */
 	uint64_t whole_until_ns;      /* it takes no patch before: it could not use the last one */

@@ -232,6 +232,8 @@ static int finish(struct snapshot_fetch *f)
 {
 	int err = await_job(f);
 
+	if (!err)
+		err = kv__fork_check_source(f->group, f->from);
 	kv__transfer_enter(f, TRANSFER_FLUSHING);
 	f->flush_ticket = kv__flush_soon(f->group->node);
 	f->bytes_total = f->bytes;

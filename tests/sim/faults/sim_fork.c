@@ -10,6 +10,7 @@
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/workloads/sim_filler.h"
 #include "tests/sim/world/sim_disk.h"
+#include "tests/sim/world/sim_internal.h"
 
 #define OWED_NS (120 * NS_PER_S)
 
@@ -236,6 +237,28 @@ static bool is_converged(void)
 	return all_are_replaced() && sim_cluster_converged() == 1;
 }
 
+static void find_damage(struct sim_item *item)
+{
+	struct kv_node *kv = ((struct sim_node *)sim_self()->user)->kv;
+	struct kv_time t = kv__now(kv);
+
+	(void)item;
+	kv_replica_damaged(kv->list[0]->replica, "a finding of the simulator", &t);
+}
+
+/* Nobody leads, so a witness looks for a source before it knows that its side has lost. */
+static void return_damaged(void)
+{
+	static struct sim_item item = {.run = find_damage};
+
+	crash(OLD);
+	sim_run(sim_now() + 2 * NS_PER_S);
+	start(WITNESS);
+	sim__loop_post(next_of(NULL, WITNESS)->loop, &item, sim_now());
+	await(all_are_kept, "a damaged copy with another history does not stop");
+	start(OLD);
+}
+
 void sim_fork_run(void)
 {
 	struct sim_node *old = cast() ? next_of(NULL, OLD) : NULL;
@@ -245,7 +268,10 @@ void sim_fork_run(void)
 	sim_fault_note(SIM_FAULT_FORK);
 	sim_machine_init(&plot.machine, SIM_RESCUE_MACHINE, NULL);
 	split(old);
-	start(WITNESS);
+	if (sim_chance(300000))
+		return_damaged();
+	else
+		start(WITNESS);
 	await(all_are_kept, "a copy with another history does not stop");
 	sim_run(sim_now() + 2 * NS_PER_S);
 	crash(WITNESS);

@@ -125,6 +125,25 @@ static void a_forked_replica_outlasts_the_list(void)
 	CHECK_TRUE(teach() > 2);
 }
 
+static void a_forked_replica_teaches_nobody_without_a_history(void)
+{
+	start(&a, 1, "");
+	start(&b, 2, "Ax");
+	paxos_set_side(b.p, PAXOS_FORKED);
+	CHECK_U64_EQ(teach(), 0);
+}
+
+static void a_discarded_replica_takes_the_members_of_its_new_state(void)
+{
+	const struct paxos_epoch e = {.number = 1, .members = {1, 2, 4}, .member_count = 3};
+
+	start(&a, 1, "Ax");
+	hand_step(&a, &(struct paxos_event){.kind = PAXOS_EV_DAMAGED});
+	paxos_set_side(a.p, PAXOS_DISCARDED);
+	hand_step(&a, &(struct paxos_event){PAXOS_EV_SNAPSHOT_INSTALLED, .epoch = &e, .slot = 9});
+	CHECK_U64_EQ(hand_status(&a).members[2].node, 4);
+}
+
 static void a_reign_has_a_nonce_from_its_level_on(void)
 {
 	start(&a, 1, "");
@@ -162,6 +181,8 @@ static const struct check_test tests[] = {
 	T(entries_of_a_third_void_a_verdict),
 	T(a_forgotten_vote_ends_the_page),
 	T(a_forked_replica_outlasts_the_list),
+	T(a_forked_replica_teaches_nobody_without_a_history),
+	T(a_discarded_replica_takes_the_members_of_its_new_state),
 	T(a_reign_has_a_nonce_from_its_level_on),
 	T(a_reign_travels_in_messages),
 };

@@ -18,8 +18,8 @@ static void tell_fork(const struct census *c, uint32_t group, uint32_t node, str
 	struct msg step = {"choose one history with `paxfs rescue`"};
 
 	if (kv_survey_leader(&c->survey, &c->roster, group))
-		msg_set(&step, 0, "go on from it with `paxfs rescue`, or run `paxfs groups discard %u %u`",
-			group, node);
+		msg_set(&step, 0, "go on from it with `paxfs rescue`, or run "
+				  "`paxfs groups discard %u %u`", group, node);
 	health__find(h, HEALTH_CRITICAL, HEALTH_FORKED, node,
 		     "group %u has two histories, because a node ran from an old copy; the copy on node "
 		     "%u may have acknowledged changes that the others lack: %s",

@@ -22,6 +22,11 @@ static struct paxos_status status_of(const struct node_group *g)
 	return s;
 }
 
+static bool leads(const struct node_group *g)
+{
+	return status_of(g).role == PAXOS_LEADER && kv_roster_places(listed(g), g->node->cfg.id);
+}
+
 /* ---- stages ---- */
 
 static void enter(struct node_group *g)
@@ -65,7 +70,7 @@ static void look(struct node_group *g)
 		step(g, (struct fork_event){.kind = FORK_REPLACED});
 	else if (discarded)
 		step(g, (struct fork_event){.kind = FORK_DISCARD});
-	else if (status_of(g).role == PAXOS_LEADER && kv_roster_places(listed(g), g->node->cfg.id))
+	else if (leads(g))
 		step(g, (struct fork_event){.kind = FORK_LEADS});
 }
 
@@ -93,6 +98,7 @@ void kv__fork_meet(struct node_group *g, const struct paxos_message *m, enum pax
 
 		look(g);
 		e.kind = FORK_DIFFERS;
+		e.leads &= !leads(g); /* both have the vote of a member that lags; one will lose it */
 		e.succeeds = m->epoch >= s.epoch; /* it cannot take its promise back */
 		e.beyond = m->commit > s.last;
 	} else if (v == PAXOS_COVERS && kv_members_have(&listed(g)->members, m->from)) {
@@ -129,7 +135,7 @@ int kv__fork_check_source(struct node_group *g, uint32_t node)
 		struct kv_time t = kv__now(g->node);
 
 		if (kv_members_have(&g->fork.rivals, node))
-			return ERR_CORRUPT;
+			return ERR_IDENTITY;
 		if (!p || !p->up || pause > COMPARE_NS_MAX)
 			return ERR_UNREACHABLE;
 		kv_replica_compare(g->replica, node, &t);

@@ -79,6 +79,15 @@ static void crash(unsigned roles)
 	}
 }
 
+static void stop(unsigned roles)
+{
+	FOR_EACH(n, roles) {
+		n->refused = true;
+		sim_node_stop(n);
+	}
+	await(all_have_settled, "a node does not stop");
+}
+
 static void write_keys(struct sim_client_env *e)
 {
 	struct kv_client *kv = sim_filler_connect(e, "forker", 0);
@@ -150,10 +159,8 @@ static void stop_witnesses(const struct sim_node *old)
 			if (forget)
 				p->acks[group] = (struct kv_acks){.group = group};
 		}
-		n->refused = true;
-		sim_node_stop(n);
 	}
-	await(all_have_settled, "a node does not stop");
+	stop(WITNESS);
 }
 
 static void split(struct sim_node *old)
@@ -251,7 +258,7 @@ static void return_damaged(void)
 {
 	static struct sim_item item = {.run = find_damage};
 
-	crash(OLD);
+	stop(OLD); /* after a crash it might know only the common slots as chosen, and change sides */
 	sim_run(sim_now() + 2 * NS_PER_S);
 	start(WITNESS);
 	sim__loop_post(next_of(NULL, WITNESS)->loop, &item, sim_now());

@@ -134,8 +134,10 @@ int kv__fork_check_source(struct node_group *g, uint32_t node)
 		const struct node_peer *p = kv__peer(g->node, node);
 		struct kv_time t = kv__now(g->node);
 
-		if (kv_members_have(&g->fork.rivals, node))
-			return ERR_IDENTITY;
+		if (kv_members_have(&g->fork.rivals, node)) {
+			log_error("group=%u: node %u has another history", g->id, node);
+			return ERR_CANCELED;
+		}
 		if (!p || !p->up || pause > COMPARE_NS_MAX)
 			return ERR_UNREACHABLE;
 		kv_replica_compare(g->replica, node, &t);

@@ -19,7 +19,7 @@ bool kv__forks_tend(struct kv_node *n);		      /* true: look again soon */
 void kv__fork_meet(struct node_group *g, const struct paxos_message *m, enum paxos_verdict v);
 /* False: no member is known to have this copy's history. It asks them. */
 bool kv__fork_may_retire(struct node_group *g);
-/* On a fiber: may the state of @node replace this one? ERR_IDENTITY: it has another history. */
+/* On a fiber: may the state of @node replace this one? ERR_CANCELED: it has another history. */
 int kv__fork_check_source(struct node_group *g, uint32_t node);
 void kv__fork_report(const struct node_group *g, struct kv_group_report *out); /* amends @out */
 

@@ -3,11 +3,13 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/kcmp.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <time.h>
 #include <unistd.h>
@@ -16,6 +18,7 @@
 #define ANCESTORS_MAX  1024u /* a process with more is unknown */
 #define WALKS_MAX      8u    /* and so is one whose ancestors keep ending */
 #define LIVES	       256u  /* that a survey remembers; direct-mapped */
+#define OPENS_MAX      1024u /* of files without a holder; a chain with more is unknown */
 #define STARTTIME_SKIP 20u   /* blanks between the name and that field of /proc/PID/stat */
 
 /* ---- one process ---- */
@@ -91,11 +94,22 @@ struct life { /* of the process that has a pid now */
 	uint64_t started_s; /* 0: unknown */
 };
 
+/* A process has no code while exec closes its files and mappings. */
+static bool is_in_exec(pid_t pid)
+{
+	char status[TEXT_SIZE];
+	const char *line = read_proc(pid, "status", status) ? NULL : strstr(status, "\nVmExe:");
+
+	return line && strstr(line, " kB") && strtoull(line + strlen("\nVmExe:"), NULL, 10) == 0;
+}
+
 static struct life life_of(pid_t pid)
 {
 	char text[TEXT_SIZE];
 	const char *name_end, *at;
 
+	if (is_in_exec(pid)) /* the read would wait for it, and it may wait for this verdict */
+		return (struct life){.pid = pid, .runs = true};
 	(void)read_proc(pid, "stat", text);
 	at = name_end = strrchr(text, ')');
 	for (unsigned i = 0; at && i < STARTTIME_SKIP; i++)
@@ -196,26 +210,54 @@ static bool may_have_heirs(const struct lineage *l)
 	return false;
 }
 
-/* Is a descriptor of @ino inherited? Not if the chain has opened that inode for itself. */
-static bool is_inherited(const struct lineage *l, const struct chain *c, uint64_t ino, size_t *file)
+/* The index of a file of @ino that lacks its holder; or the count. */
+static size_t find_unheld(const struct lineage *l, uint64_t ino)
 {
-	bool found = false;
+	size_t i = 0;
 
-	for (size_t i = 0; i < l->count; i++) {
-		const struct lineage_file *f = &l->files[i];
+	while (i < l->count && (l->files[i].ino != ino || !lacks_holder(&l->files[i])))
+		i++;
+	return i;
+}
 
-		if (f->ino == ino && !f->lost && includes(c, f->opener))
+struct descriptor {
+	uint64_t ino;
+	pid_t pid;
+	int fd;
+};
+
+struct opens { /* one descriptor for each open file that a chain has of such inodes */
+	struct descriptor all[OPENS_MAX];
+	uint32_t count;
+};
+
+/* Where kcmp is forbidden, a process seems to share with its ancestors, and to have no copies. */
+static bool share_file(struct descriptor a, struct descriptor b)
+{
+	long order = syscall(SYS_kcmp, a.pid, b.pid, KCMP_FILE, a.fd, b.fd);
+
+	return order < 0 ? errno == EBADF || a.pid != b.pid : order == 0;
+}
+
+/* Adds @d to @seen. True: the chain now has more open files of that inode than it has opened. */
+static bool is_inherited(const struct lineage *l, const struct chain *c, struct opens *seen,
+			 struct descriptor d)
+{
+	size_t has = 1, opened = 0;
+
+	for (uint32_t i = 0; i < seen->count; i++) {
+		if (seen->all[i].ino == d.ino && share_file(seen->all[i], d))
 			return false;
-		if (f->ino == ino && lacks_holder(f)) {
-			*file = i;
-			found = true;
-		}
+		has += seen->all[i].ino == d.ino;
 	}
-	return found;
+	seen->all[seen->count++] = d;
+	for (const struct lineage_file *f = l->files; f < l->files + l->count && opened < has; f++)
+		opened += f->ino == d.ino && !f->lost && includes(c, f->opener);
+	return has > opened;
 }
 
 static struct lineage_verdict judge_descriptors(const struct lineage *l, const struct chain *c,
-						uint32_t member)
+						uint32_t member, struct opens *seen)
 {
 	struct lineage_verdict v = {.state = LINEAGE_FREE, .holder = c->pids[member]};
 	const struct dirent *e;
@@ -230,15 +272,42 @@ static struct lineage_verdict judge_descriptors(const struct lineage *l, const s
 		return v;
 	}
 	while (v.state == LINEAGE_FREE && (e = readdir(dir)) != NULL) {
+		struct descriptor d = {.pid = v.holder, .fd = (int)strtol(e->d_name, NULL, 10)};
+
 		if (statx(dirfd(dir), e->d_name, AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, STATX_INO,
 			  &sx))
 			continue;
-		if (makedev(sx.stx_dev_major, sx.stx_dev_minor) == l->device &&
-		    is_inherited(l, c, sx.stx_ino, &v.file))
+		d.ino = sx.stx_ino;
+		v.file = find_unheld(l, d.ino);
+		if (makedev(sx.stx_dev_major, sx.stx_dev_minor) != l->device || v.file == l->count)
+			continue;
+		if (seen->count == OPENS_MAX)
+			v.state = LINEAGE_UNKNOWN;
+		else if (is_inherited(l, c, seen, d))
 			v.state = LINEAGE_FENCED;
 	}
 	closedir(dir);
 	return v;
+}
+
+/* From the top, so that an ancestor's own open file hides no heir. */
+static struct lineage_verdict judge_heirs(const struct lineage *l, const struct chain *c)
+{
+	struct lineage_verdict v = {.state = LINEAGE_FREE};
+	struct opens seen = {.count = 0};
+
+	for (uint32_t i = c->count; i > 0 && v.state == LINEAGE_FREE; i--)
+		v = judge_descriptors(l, c, i - 1, &seen);
+	return v;
+}
+
+/* Looks only at the first process of the chain. */
+static bool has_unheld(const struct lineage *l, const struct chain *c)
+{
+	struct opens seen = {.count = 0};
+
+	(void)judge_descriptors(l, c, 0, &seen);
+	return seen.count > 0;
 }
 
 void lineage_find_heirs(struct lineage *l)
@@ -253,7 +322,7 @@ void lineage_find_heirs(struct lineage *l)
 	while (may_have_heirs(l) && (e = readdir(proc)) != NULL) {
 		if (!find_chain((pid_t)strtol(e->d_name, NULL, 10), &c))
 			continue;
-		while ((v = judge_descriptors(l, &c, 0)).state == LINEAGE_FENCED)
+		while (has_unheld(l, &c) && (v = judge_heirs(l, &c)).state == LINEAGE_FENCED)
 			l->files[v.file].holder = v.holder;
 	}
 	closedir(proc);
@@ -263,8 +332,6 @@ void lineage_find_heirs(struct lineage *l)
 
 struct lineage_verdict lineage_judge(const struct lineage *l, uint64_t id)
 {
-	struct lineage_verdict v = {.state = LINEAGE_FREE};
-	bool heirs = may_have_heirs(l);
 	pid_t pid = lineage_pid(id);
 	struct chain c;
 
@@ -278,7 +345,6 @@ struct lineage_verdict lineage_judge(const struct lineage *l, uint64_t id)
 		if (f->lost && includes(&c, f->opener))
 			return (struct lineage_verdict){LINEAGE_FENCED, i, lineage_pid(f->opener)};
 	}
-	for (uint32_t i = 0; heirs && i < c.count && v.state == LINEAGE_FREE; i++)
-		v = judge_descriptors(l, &c, i);
-	return v;
+	return may_have_heirs(l) ? judge_heirs(l, &c)
+				 : (struct lineage_verdict){.state = LINEAGE_FREE};
 }

@@ -84,9 +84,10 @@ static void an_heir_has_a_descriptor_that_it_did_not_open(void)
 	lineage_find_heirs(&all);
 	CHECK_INT_EQ(files[0].holder, getpid());
 	files[all.count++] = (struct lineage_file){.ino = st.st_ino, .opener = id_of(getpid())};
+	CHECK_INT_EQ(verdict(id_of(getpid())), LINEAGE_FENCED); /* it has two, and opened one */
+	close(fds[1]);
 	CHECK_INT_EQ(verdict(id_of(getpid())), LINEAGE_FREE);
 	close(fds[0]);
-	close(fds[1]);
 }
 
 static const struct check_test tests[] = {

@@ -549,7 +549,7 @@ static void op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 
 static void op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
-	mount__fence_closed(fi->fh, FS_GRANT_LOST);
+	mount__fence_released(fi->fh);
 	mount__locks_release(req, ino, fi); /* before anything else that a next request may overtake */
 	close_file(ino, fi);
 	fuse_reply_err(req, 0);

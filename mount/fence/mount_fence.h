@@ -28,10 +28,11 @@ uint64_t mount__fence_opener(const struct mount_handle *h);  /* an id of lineage
 uint64_t mount__fence_file(const struct mount_handle *h);    /* for fs_grant.file */
 uint32_t mount__fence_caller(const struct mount_request *r); /* its thread; 0: unknown */
 
-/* From an operation. The last two may wait. */
+/* From an operation. The last three may wait. */
 void mount__fence_opened(uint64_t fh);
 void mount__fence_locked(uint64_t fh, uint64_t session, const struct fs_lock *lock);
 void mount__fence_closed(uint64_t fh, enum fs_grant_state state);
+void mount__fence_released(uint64_t fh);
 void mount__fence_unlocked(fuse_req_t req, uint64_t fh, const struct fs_lock *range);
 /* Before a lost lock of @ino goes: fails the changes that fenced programs still have in memory. */
 void mount__fence_purge(fuse_req_t req, fs_ino ino);
@@ -39,6 +40,7 @@ void mount__fence_purge(fuse_req_t req, fs_ino ino);
 /* ---- mount_verdict.c: who may change files. All may wait. ---- */
 
 int mount__fence_judge(struct fs_fence *x, uint32_t thread); /* for fs_fence_ops */
+/* If it refuses, it also discards the file's pages. */
 int mount__fence_judge_mapper(struct mount *mt, const struct mount_handle *h);
 /* For a transaction's begin and commit by @thread, as the kernel has named it. */
 int mount__fence_admit(struct mount *mt, pid_t thread, struct msg *m);

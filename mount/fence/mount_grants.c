@@ -91,6 +91,15 @@ void mount__fence_closed(uint64_t fh, enum fs_grant_state state)
 			mount__fence_file(h), state);
 }
 
+/* True: the opener of @h is fenced, and the kernel may have pages of the file. */
+static bool discard_pages(struct mount *mt, const struct mount_handle *h)
+{
+	const struct mount_pages *p = mount__pages_of(mt, h->shared->node);
+
+	return p && (p->inode->filled || p->asked != p->done) &&
+	       mount__fence_judge_mapper(mt, h) == ERR_LOCK_LOST;
+}
+
 void mount__fence_purge(fuse_req_t req, fs_ino ino)
 {
 	struct mount *mt = fuse_req_userdata(req);
@@ -100,16 +109,24 @@ void mount__fence_purge(fuse_req_t req, fs_ino ino)
 	(void)fs_flush_all(mount__fs_of(req));
 	for (const struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;) {
 		uint64_t node = h->shared->node;
-		struct mount_pages *p;
 
-		if (mount__fence_judge_mapper(mt, h) != ERR_LOCK_LOST)
-			continue;
-		p = mount__pages_of(mt, node);
-		if (!p || (!p->inode->filled && p->asked == p->done))
-			continue;
-		p->flush = true;
-		(void)mount__pages_refresh(mt, node);
+		if (discard_pages(mt, h)) /* the program's later stores must work */
+			(void)mount__pages_refresh(mt, node);
 	}
+}
+
+/* After a failed write-back, a close sends no FLUSH. No other release may wait, because its
+ * program has gone on. */
+void mount__fence_released(uint64_t fh)
+{
+	struct mount *mt = mount__request()->mount;
+	const struct mount_handle *own = handle_of(fh), *h = NULL;
+
+	if (own->shared->write_error && fs_fence_has_lost(&mt->fence->table, own->shared->node))
+		while ((h = mount__handle_next(mt, h)) != NULL)
+			if (h != own)
+				(void)discard_pages(mt, h);
+	mount__fence_closed(fh, FS_GRANT_LOST);
 }
 
 void mount__fence_unlocked(fuse_req_t req, uint64_t fh, const struct fs_lock *range)
@@ -173,10 +190,11 @@ static void add_bare_marks(struct fs_fence *x)
 	}
 }
 
+/* The main thread stands for all threads of its process. */
 static uint32_t running_caller(struct fs_fence *x)
 {
 	(void)x;
-	return mount__fence_caller(mount__request());
+	return (uint32_t)lineage_pid(identify_caller());
 }
 
 void mount__fence_new(struct mount *mt)

@@ -9,6 +9,7 @@
 #include "mount/fence/lineage.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/mount_calls.h"
+#include "mount/pages/mount_pages.h"
 
 #define VERDICT_NS (100 * NS_PER_MS) /* too short for the kernel to use all pids up */
 #define NAMED_NS   (5 * NS_PER_S)
@@ -44,6 +45,20 @@ static void add_file(struct buf *files, struct lineage_file f)
 	buf_must(files);
 }
 
+/* A signal does not end the wait: an unlock must know whose pages to discard. */
+static void await_inquiry(struct mount *mt, struct inquiry *q)
+{
+	uint64_t end_ns = env_mono_ns(loop_env(mt->loop)) + INQUIRY_NS;
+	bool interrupted = false;
+
+	while (!q->job.done && fiber_cond_wait(&q->job.ended, end_ns) != ERR_TIMEOUT) {
+		interrupted |= fiber_interrupted();
+		fiber_interrupt_clear();
+	}
+	if (interrupted)
+		fiber_interrupt(fiber_self());
+}
+
 /* The caller leaves the job, and reads the rest only if it is done. */
 static struct inquiry *inquire(struct mount *mt, uint64_t id)
 {
@@ -73,9 +88,7 @@ static struct inquiry *inquire(struct mount *mt, uint64_t id)
 		memcpy(q->lineage.files, files.data, files.len);
 	buf_release(&files);
 	mount__job_start(mt->pools[MOUNT_POOL_PROC], &q->job, inquiry_main);
-	for (uint64_t end_ns = env_mono_ns(loop_env(mt->loop)) + INQUIRY_NS; !q->job.done;)
-		if (fiber_cond_wait(&q->job.ended, end_ns) != 0)
-			break;
+	await_inquiry(mt, q);
 	return q;
 }
 
@@ -208,7 +221,7 @@ static int judge_id(struct mount *mt, uint64_t id)
 		return known->err;
 	q = inquire(mt, id);
 	if (!q->job.done || q->verdict.state == LINEAGE_UNKNOWN) {
-		v.err = fiber_interrupted() ? ERR_INTERRUPTED : refuse_unknown();
+		v.err = refuse_unknown();
 	} else {
 		v.err = q->verdict.state == LINEAGE_FENCED ? ERR_LOCK_LOST : 0;
 		v.until_ns = env_mono_ns(loop_env(mt->loop)) + VERDICT_NS;
@@ -220,11 +233,20 @@ static int judge_id(struct mount *mt, uint64_t id)
 	return v.err;
 }
 
+/* The kernel keeps a refused page, so the next store of another program would carry its bytes. */
 int mount__fence_judge_mapper(struct mount *mt, const struct mount_handle *h)
 {
+	uint64_t node = h->shared->node;
+	struct mount_pages *p;
+	int err;
+
 	if (h->shared->kind != HANDOVER_FILE || (h->shared->flags & O_ACCMODE) != O_RDWR)
 		return 0;
-	return judge_id(mt, mount__fence_opener(h));
+	err = judge_id(mt, mount__fence_opener(h));
+	p = mount__pages_of(mt, node);
+	if (err && p)
+		mount__pages_discard(p);
+	return err;
 }
 
 /* All mappings of an inode share its pages, and the kernel names just one of their files. */
@@ -269,8 +291,8 @@ int mount__fence_admit(struct mount *mt, pid_t thread, struct msg *m)
 {
 	int err = judge_id(mt, lineage_present(mt->own_proc ? thread : 0));
 
-	if (err != ERR_LOCK_LOST)
-		return err ? msg_set(m, ERR_CANCELED, "interrupted; nothing has changed") : 0;
+	if (!err)
+		return 0;
 	return msg_set(m, err,
 		       "this program has lost a file lock, so it may change nothing: restart the "
 		       "process that `paxfs locks` shows as lost");

@@ -55,6 +55,7 @@ struct mount_pages {
 	bool flush;		  /* the next round drops all pages, to write dirty ones back */
 	bool dropping;		  /* this round drops pages that miss a change */
 	uint64_t asked, done;	  /* a fiber runs rounds while they differ */
+	uint64_t discards;	  /* write-backs fail until `done` has reached this */
 	int err;		  /* of the last round */
 	struct fiber *refresher;
 	_Atomic pid_t asker; /* the thread of this process that calls stat on the file; or 0 */
@@ -156,6 +157,7 @@ void mount__change_end(struct mount_change *c, struct mount_range stale);
 /* ---- mount_refresh.c ---- */
 void mount__refresh_mark(struct mount_pages *p, struct mount_range stale);
 uint64_t mount__refresh_ask(struct mount_pages *p); /* over when `done` has reached the result */
+void mount__pages_discard(struct mount_pages *p); /* drops all, and stores none; does not wait */
 /* Returns when pages and size show every change that was made before the call. Takes any inode.
  * Never call it for a request whose pages the kernel has locked, nor while it truncates.
  * ERR_INTERRUPTED, errors of the store. */

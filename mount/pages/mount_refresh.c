@@ -166,6 +166,12 @@ uint64_t mount__refresh_ask(struct mount_pages *p)
 	return ++p->asked;
 }
 
+void mount__pages_discard(struct mount_pages *p)
+{
+	p->flush = true;
+	p->discards = mount__refresh_ask(p);
+}
+
 int mount__pages_refresh(struct mount *mt, uint64_t id)
 {
 	struct mount_pages *p = mount__pages_of(mt, id);

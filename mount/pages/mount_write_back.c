@@ -270,6 +270,8 @@ int mount__write_back(struct mount_pages *p, struct fs_file *f, uint64_t offset,
 	bool scattered;
 	int err;
 
+	if (p->done < p->discards)
+		return ERR_LOCK_LOST;
 	data = without_padding(p, offset, data);
 	note_padding(p, offset + data.len);
 	scattered = is_scattered(p, offset, data);

@@ -161,6 +161,7 @@ test_a_daemon_inherits_the_fence() {
 	until_true 20 lost_are "$(<"$T/daemon") bash"
 	hear failed "mkdir $D/late"
 	flock "$D/lock" mkdir "$D/successor"
+	hear failed "exec 8<$D/lock; mkdir $D/late"
 }
 test_a_holder_in_a_container() {
 	begin
@@ -216,6 +217,72 @@ test_dirty_pages_never_land() {
 		player_end
 		[ "$(cat "$S/f" "$D/f" "$S/other")" = oldoldnew ]
 	done
+}
+dirty_after_a_loss() { # [OPTIONS]: the player has lost its lock of l, and has stored to a mapping of a
+	begin "$@"
+	printf old | tee "$S/lock" >"$S/f"
+	player_start
+	hear ok open l "$D/lock"
+	hear ok lock l w
+	hear ok open a "$D/f"
+	lose
+	hear ok poke a bad
+}
+test_a_close_without_flush() {
+	dirty_after_a_loss
+	ask read l 0 1
+	hear ok poke l bad
+	hear ok unmap l
+	hear EIO close l
+	until_true 20 player_creates
+	player_end
+	[ "$(cat "$S/f")" = old ]
+}
+player_creates() { hear ok open n "$D/new"; }
+test_a_kill_during_the_unlock() {
+	dirty_after_a_loss nolease
+	trap 'for n in 1 2 3; do kill_node $n CONT; done' EXIT
+	for n in 1 2 3; do kill_node $n STOP; done
+	echo lock l u >&5
+	until_true 20 grep -E 'request_wait|fuse' "/proc/$PLAYER/wchan"
+	kill -KILL "$PLAYER"
+	until_true 20 gone "$PLAYER" # a page on its way to the store would keep it
+	for n in 1 2 3; do kill_node $n CONT; done
+	[ "$(cat "$D/f" "$S/f")" = oldold ]
+}
+test_refused_bytes_do_not_land_with_others() {
+	dirty_after_a_loss
+	exec 7>&5 8<&6
+	player_start
+	hear ok open a "$D/f"
+	{
+		hear ok poke a bad
+		hear ok unmap a
+		hear EIO close a
+	} 5>&7 6<&8
+	until_true 20 hear ok map a X
+	[ "$(cat "$S/f")" = Xld ]
+}
+# It can fail only on kernels that lock /proc/PID/stat while exec closes files.
+test_an_exec_does_not_block_the_verdict() {
+	dirty_after_a_loss
+	hear ok exec a
+	player_end
+	[ "$(logged 'does not show') $(cat "$S/f")" = '0 old' ]
+}
+test_pending_writes_of_other_threads_land() {
+	begin cache=close
+	shell_with_lock
+	exec 7>&5 8<&6
+	player_start
+	hear ok open a "$D/f"
+	hear ok write a 0 old
+	hear ok fsync a
+	evict
+	hear ok aside a 0 n
+	hear ok aside a 1 ew
+	hear ok close a
+	[ "$(cat "$S/f")" = new ]
 }
 test_transactions() {
 	local view

@@ -8,11 +8,13 @@
  *     peek KEY LENGTH          poke KEY TEXT            unmap KEY
  *     fsync KEY                fill KEY KIB (at the position, in writes of 4 KiB)
  *     sync KEY PATH (as open, with O_SYNC)    flush KEY (closes a duplicate)
+ *     aside KEY OFFSET TEXT (as write, by a new thread)    exec KEY (closes all, and ends)
  * peek and poke use a shared mapping of the first page, which stays until unmap.
  * Locks: fcntl on the whole file; R, W: as r and w, but waiting. end: lseek to the end.
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -87,6 +89,27 @@ static void do_write(int fd, const char *rest)
 	answer(pwrite(fd, text, strlen(text), offset), NULL);
 }
 
+struct aside {
+	int fd;
+	const char *rest;
+};
+
+static void *aside_main(void *arg)
+{
+	const struct aside *a = arg;
+
+	do_write(a->fd, a->rest);
+	return NULL;
+}
+
+static void do_aside(struct aside a)
+{
+	pthread_t thread;
+
+	if (pthread_create(&thread, NULL, aside_main, &a) != 0 || pthread_join(thread, NULL) != 0)
+		abort();
+}
+
 static void do_fill(int fd, long kib)
 {
 	char page[4096];
@@ -149,6 +172,10 @@ static void obey(const char *verb, int *fd, const char *rest)
 		do_fill(*fd, strtol(rest, NULL, 10));
 	else if (strcmp(verb, "write") == 0)
 		do_write(*fd, rest);
+	else if (strcmp(verb, "aside") == 0)
+		do_aside((struct aside){*fd, rest});
+	else if (strcmp(verb, "exec") == 0)
+		answer(execlp("echo", "echo", "ok", (char *)NULL), NULL);
 	else if (strcmp(verb, "read") == 0)
 		do_read(*fd, rest);
 	else if (strcmp(verb, "size") == 0 || strcmp(verb, "links") == 0)

@@ -47,6 +47,8 @@ struct kv_observe_hook { /* observe/topic.h */
 
 /* In the message of a node that cannot start with its damaged data, and is not their only copy. */
 #define KV_ADVICE_REPLACE "; replace it: "
+/* In that of a node of a closed store that has lost its key. */
+#define KV_ADVICE_TOKEN "give --token-file with a token from `paxfs access grant`"
 
 struct kv_digest_hook { /* observe/recording/board.h; the mount gets the result */
 	int (*take)(struct kv_digest_hook *h, uint64_t conn, uint32_t pass, struct slice digest);

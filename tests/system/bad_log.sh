@@ -68,6 +68,16 @@ test_a_follower_asks_for_a_damaged_entry() {
 	soon grep 'wal is written anew' "$T"/data/n[12].log
 	soon px scrub --wait
 }
+test_a_lost_key() {
+	endpoints
+	node_kill 2
+	truncate -s 100 "$T/data/n2/key"
+	exits 1 'does not hold its key' px node --data "$T/data/n2" --listen "$(at 2)"
+	PATH=$(dirname "$PAXFS"):$PATH follow 'paxfs access grant node'
+	serve 2
+	soon px scrub --wait
+	[ ! -e "$T/data/n2/token" ]
+}
 test_the_replacement() {
 	endpoints
 	node_kill 3

@@ -239,7 +239,7 @@ static int load_keys(struct kv_node *n, struct msg *m)
 	if (is_closed(n) && !has_cluster_key(n) && !g->token.secret && (lost || !err))
 		return msg_set(m, ERR_IDENTITY,
 			       "the store is closed, and %s/" KEY " does not hold its key: restore that "
-			       "file, or give --token-file with a token from `paxfs access grant`",
+			       "file, or " KV_ADVICE_TOKEN,
 			       n->dir.path);
 	if (err)
 		g->keys = (struct kv_keyfile){.key = net_secret_random()};

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -200,6 +201,21 @@ static int read_admission(const struct datadir *d, struct kv_node_config *cfg,
 	return CLI_OK;
 }
 
+/* A token for a node that has lost only its key. It serves one start. */
+static void take_token(const struct datadir *d, struct kv_node_config *cfg, struct kv_token *token)
+{
+	int fd = openat(d->fd, "." TOKEN, O_RDONLY | O_CLOEXEC);
+
+	if (fd < 0)
+		return;
+	if (passes_read_token(fd, token) == 0) {
+		cfg->token = token;
+		cfg->join = token->endpoints;
+		(void)unlinkat(d->fd, "." TOKEN, 0);
+	}
+	close(fd);
+}
+
 int node_successor_prepare(struct kv_node_config *cfg, struct node_successor *out)
 {
 	struct datadir d;
@@ -213,6 +229,8 @@ int node_successor_prepare(struct kv_node_config *cfg, struct node_successor *ou
 		cfg->id = 0;
 	if (rc == CLI_OK && out->exists && !exists(&d, "cluster"))
 		rc = read_admission(&d, cfg, out);
+	else if (exists(&d, "cluster"))
+		take_token(&d, cfg, &out->token);
 	datadir_close(&d);
 	return rc;
 }
@@ -220,15 +238,20 @@ int node_successor_prepare(struct kv_node_config *cfg, struct node_successor *ou
 int node_successor_advise(const char *dir, const char *failure)
 {
 	const char *advice = strstr(failure, KV_ADVICE_REPLACE);
-	char full[PATH_MAX], *quoted;
+	char full[PATH_MAX], *quoted = caller_quoted(realpath(dir, full) ? full : dir);
 
-	if (!advice)
-		return cli_error(CLI_FAILED, "%s", failure);
-	quoted = caller_quoted(realpath(dir, full) ? full : dir);
-	(void)cli_error(CLI_FAILED,
-			"%.*s" KV_ADVICE_REPLACE "run `touch %s/" ORDER
-			"`, and its next start joins as a new node",
-			(int)(advice - failure), failure, quoted);
+	if (advice)
+		(void)cli_error(CLI_FAILED,
+				"%.*s" KV_ADVICE_REPLACE "run `touch %s/" ORDER
+				"`, and its next start joins as a new node",
+				(int)(advice - failure), failure, quoted);
+	else if (strstr(failure, KV_ADVICE_TOKEN))
+		(void)cli_error(CLI_FAILED,
+				"%s; or run `paxfs access grant node key-%lld >%s" TOKEN
+				"` as an admin, and its next start gets a new key",
+				failure, (long long)time(NULL), quoted);
+	else
+		(void)cli_error(CLI_FAILED, "%s", failure);
 	mem_free(quoted);
 	return CLI_FAILED;
 }

@@ -192,7 +192,10 @@ test_default_mounts_keep_their_locks() {
 		trying) mount_as "$name" cache=close ;;
 		*) mount_as "$name" cache=strict ;;
 		esac
-		if [ "$name" = deleter ]; then hold "$D/f" && rm "$D/f"; fi
+		if [ "$name" = deleter ]; then
+			hold "$D/f"
+			rm "$D/f"
+		fi
 		hold "$D/lock" lock
 	done
 	"$PAXFS" mount --upgrade "$T/silent/upgraded"

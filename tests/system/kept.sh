@@ -99,4 +99,16 @@ test_a_leader_of_the_last_release_does_not_replace_it() {
 	PAXFS=$LEVEL5 serve 3 # the way back
 	soon all_serving
 }
+test_a_controller_of_the_last_release_does_not_move_it() {
+	endpoints
+	node_kill 2 TERM
+	serve 2
+	PAXFS=$LEVEL5 join 4
+	soon px groups lead 0 1
+	soon px groups lead 1 2
+	px groups members 1 1,2,4 &
+	soon logs 2 'node 3 differs, and does not move'
+	kill $!
+	never_logs 3 'is deleted'
+}
 run_tests

@@ -130,6 +130,8 @@ enum copy_purpose {
 int copy_may_give(const struct copy *c, enum copy_purpose purpose, uint32_t to);
 /* May its state be deleted or overwritten? Otherwise the copy is *kept* for an operator. */
 bool copy_may_drop(const struct copy *c);
+/* It has given up its state. Does it tell the members that it is no longer their rival? */
+bool copy_withdraws(const struct copy *c);
 bool copy_may_patch(const struct copy *c);   /* as the receiver */
 bool copy_may_mend(const struct copy *c);    /* may a round go on? */
 bool copy_wants_mends(const struct copy *c); /* it may, and a round can help */

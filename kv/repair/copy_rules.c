@@ -53,6 +53,12 @@ bool copy_may_drop(const struct copy *c)
 	return c->is.condition != COPY_FORKED && !dispute_keeps(&c->dispute);
 }
 
+/* A loss proves nothing. If its own side refills a lost copy, that copy differs as before. */
+bool copy_withdraws(const struct copy *c)
+{
+	return c->is.member && (c->is.condition != COPY_LOST || c->stage == COPY_ALONE);
+}
+
 bool copy_may_patch(const struct copy *c)
 {
 	return fits_patches(c) && copy_may_drop(c);

@@ -159,6 +159,23 @@ void dispute_scrub(struct dispute *d, const struct kv_scrub *record, uint32_t se
 	settle(d);
 }
 
+/* A start replays earlier CHECKs, and may not get as far as before. */
+void dispute_checked(struct dispute *d, uint64_t slot, bool is_open)
+{
+	if (slot > d->open_slot)
+		d->open_slot = is_open ? slot : 0;
+}
+
+/* A former member never learns the verdict, which may be about its copy. */
+static void miss_verdict(struct dispute *d, const struct kv_members *members)
+{
+	for (uint32_t i = 0; i < members->count; i++)
+		party(d, members->ids[i])->differs |= DISPUTE_SCRUB;
+	d->minority |= DISPUTE_SCRUB;
+	d->open_slot = 0;
+	settle(d);
+}
+
 /* ---- ends ---- */
 
 void dispute_withdrawn(struct dispute *d, uint32_t node)
@@ -180,6 +197,8 @@ void dispute_members(struct dispute *d, uint32_t self, const struct kv_members *
 {
 	if (members->count == 1 && members->ids[0] == self)
 		dispute_end(d);
+	if (d->open_slot && !kv_members_have(members, self))
+		miss_verdict(d, members);
 	for (uint32_t i = d->count; i-- > 0;)
 		if (!d->minority && !kv_members_have(members, d->parties[i].node))
 			dispute_withdrawn(d, d->parties[i].node);
@@ -209,7 +228,7 @@ uint32_t dispute_first_rival(const struct dispute *d)
 
 bool dispute_has_history(const struct dispute *d)
 {
-	return d->count > 0;
+	return d->count > 0 || d->open_slot > 0;
 }
 
 bool dispute_ok(const struct dispute *d)
@@ -229,6 +248,7 @@ void dispute_encode(struct buf *out, const struct dispute *d)
 	CHECK(dispute_ok(d));
 	enc_u64(out, d->minority);
 	enc_u64(out, d->scrub);
+	enc_u64(out, d->open_slot);
 	enc_bool(out, d->renewed);
 	enc_u64(out, d->count);
 	for (const struct dispute_party *p = d->parties; p < d->parties + d->count; p++) {
@@ -244,6 +264,7 @@ void dispute_decode(struct dec *in, struct dispute *out)
 	struct dispute d = {.minority = (unsigned)dec_u64_max(in, ANY_EVIDENCE)};
 
 	d.scrub = dec_u64(in);
+	d.open_slot = dec_u64(in);
 	d.renewed = dec_bool(in);
 	d.count = dec_count(in, DISPUTE_PARTIES_MAX);
 	for (struct dispute_party *p = d.parties; p < d.parties + d.count; p++) {

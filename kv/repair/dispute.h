@@ -19,6 +19,7 @@ struct dispute_party {
 struct dispute {	   /* begins as zeros */
 	unsigned minority; /* the evidence by which it has a rival, and no majority */
 	uint64_t scrub;	   /* the last one that noted this copy; a start replays older records */
+	uint64_t open_slot; /* of a CHECK about a difference whose verdict it has not seen; or 0 */
 	bool renewed;	   /* as in a party, of this copy */
 	uint32_t count;
 	struct dispute_party parties[DISPUTE_PARTIES_MAX];
@@ -31,6 +32,8 @@ void dispute_tally_confirmed(struct dispute *d);		 /* by a majority */
 /* The copy on @self has applied @record. Records repeat old notes, so any may come again. */
 void dispute_scrub(struct dispute *d, const struct kv_scrub *record, uint32_t self,
 		   const struct kv_members *members);
+/* A member has applied the CHECK at @slot. @is_open: copies differ, and a verdict will follow. */
+void dispute_checked(struct dispute *d, uint64_t slot, bool is_open);
 /* The copy on @node is proved damaged, or discarded. */
 void dispute_withdrawn(struct dispute *d, uint32_t node);
 void dispute_end(struct dispute *d); /* the same, of this copy; or it has no state */

@@ -18,7 +18,7 @@ bool kvf_is_scrubbed(struct kvf *k, void *ctx)
 			struct kv_scrub s;
 
 			kv_scrub_decode(&d, &s);
-			ended |= group == 1 && s.number == 1 && !s.running;
+			ended |= group == 1 && s.number >= 1 && !s.running;
 		}
 	buf_release(&reply);
 	return ended;

@@ -44,7 +44,7 @@ bool spoil_run(const char *dir, const char *pattern, char fill)
 	return any;
 }
 
-int spoil_group(const char *engine_dir, unsigned group)
+int spoil_group(const char *engine_dir, unsigned group, const char *value)
 {
 	struct engine_group *g;
 	struct engine *e;
@@ -57,7 +57,7 @@ int spoil_group(const char *engine_dir, unsigned group)
 	if (!err) {
 		engine_tally_trust(g, engine_tally_era(g));
 		engine_begin(g);
-		engine_put(g, TABLE_BLOCK, slice_str("only here"), slice_str("x"));
+		engine_put(g, TABLE_BLOCK, slice_str("only here"), slice_str(value));
 		engine_commit(g, engine_applied(g));
 		err = engine_flush(e);
 	}

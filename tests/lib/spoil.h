@@ -11,7 +11,7 @@
 bool spoil_run(const char *dir, const char *pattern, char fill);
 
 /* Adds a record to @group in a closed engine, as a bug would after a majority has confirmed the
- * group's tally. */
-int spoil_group(const char *engine_dir, unsigned group);
+ * group's tally. The tally does not cover @value. */
+int spoil_group(const char *engine_dir, unsigned group, const char *value);
 
 #endif

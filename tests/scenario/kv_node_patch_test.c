@@ -394,7 +394,7 @@ static void a_patch_that_shows_a_difference_replaces_nothing(void)
 
 	fall_behind();
 	snprintf(path, sizeof(path), "%s/engine", f.nodes[3].dir);
-	CHECK_OK(spoil_group(path, 1));
+	CHECK_OK(spoil_group(path, 1, "x"));
 	start_here();
 	kvf_run(&f, await_verdict);
 	stop_here();

@@ -150,7 +150,7 @@ static void a_stalled_source_holds_nobody_up(void)
 static void diverge(uint32_t id)
 {
 	CHECK_OK(kvf_stop(&f, id));
-	CHECK_OK(spoil_group(path_of(id, "engine"), 1));
+	CHECK_OK(spoil_group(path_of(id, "engine"), 1, "x"));
 	CHECK_OK(kvf_start(&f, id));
 }
 
@@ -215,6 +215,42 @@ static void replay_story(struct kvf *k)
 static void a_new_engine_has_no_old_verdict(void)
 {
 	run(3, 0, replay_story);
+}
+
+static bool awaits_verdict(struct kvf *k, void *ctx)
+{
+	(void)kvf_is_scrubbed(k, ctx);
+	return access(path_of(2, "kept"), F_OK) == 0;
+}
+
+static bool is_left_to_node_1(struct kvf *k, void *ctx)
+{
+	(void)ctx;
+	(void)kvf_steer(k, &(struct kv_steer){KV_STEER_MEMBERS, .group = 1, .members = {1, {1}}});
+	return kvf_logged(k, 3, "group=1: its replica on this node is deleted") > 0;
+}
+
+static void missed_story(struct kvf *k)
+{
+	begin();
+	stop_all();
+	for (uint32_t id = 1; id <= 3; id++)
+		CHECK_OK(spoil_group(path_of(id, "engine"), 1, id == 2 ? "x" : "y"));
+	k->cfg.scrub_rate = 20000; /* each check takes a while */
+	kvf_start_all(k);
+	CHECK_TRUE(kvf_wait(k, awaits_verdict, NULL));
+	kvf_kill(k, 2);
+	CHECK_TRUE(kvf_wait(k, kvf_is_scrubbed, NULL));
+	CHECK_TRUE(kvf_wait(k, is_left_to_node_1, NULL));
+	CHECK_OK(kvf_start(k, 2));
+	CHECK_TRUE(kvf_wait_equal(k, 0));
+	CHECK_TRUE(kvf_wait(k, kvf_keeps_copy, &(uint32_t){2}));
+	CHECK_U64_EQ(kvf_logged(k, 2, "is deleted"), 0);
+}
+
+static void a_former_member_that_has_missed_the_verdict_keeps_its_copy(void)
+{
+	run(3, 0, missed_story);
 }
 
 /* ---- mends ---- */
@@ -595,6 +631,33 @@ static void a_rebuild_keeps_an_only_copy(void)
 	run(1, 0, only_copy_story);
 }
 
+static void former_story(struct kvf *k)
+{
+	const uint8_t turn[GROUPS_MAX + 1] = {[GROUPS_MAX] = 1};
+
+	outvote_node_2(k);
+	put_some(50);
+	CHECK_TRUE(kvf_wait(k, is_left_to_node_1, NULL));
+	CHECK_TRUE(kvf_wait_equal(k, 0));
+	CHECK_OK(kvf_stop(k, 2));
+	flip(2);
+	write_file(2, "engine/BROKEN", slice_of(turn, sizeof(turn)));
+	CHECK_OK(kvf_start(k, 2));
+	CHECK_U64_EQ(kvf_logged(k, 2, "group 1 must be repaired first"), 1);
+	CHECK_TRUE(kvf_wait_equal(k, 0));
+	CHECK_TRUE(kvf_keeps_copy(k, &(uint32_t){2}));
+	CHECK_OK(kvf_discard(k, 2, "\1\2"));
+	CHECK_TRUE(kvf_wait_logged(k, 2, GOES));
+	CHECK_OK(kvf_stop(k, 2));
+	CHECK_OK(kvf_start(k, 2));
+	CHECK_TRUE(kvf_wait_logged(k, 2, "removed the old engine"));
+}
+
+static void a_rebuild_waits_for_the_kept_copy_of_a_former_member(void)
+{
+	run(3, 0, former_story);
+}
+
 static void half_built_story(struct kvf *k)
 {
 	begin();
@@ -763,6 +826,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_disputed_state_is_not_copied),
 	CHECK_TEST(a_bad_sector_does_not_give_up_a_kept_copy),
 	CHECK_TEST(a_new_engine_has_no_old_verdict),
+	CHECK_TEST(a_former_member_that_has_missed_the_verdict_keeps_its_copy),
 	CHECK_TEST(a_read_leads_to_a_durable_mend),
 	CHECK_TEST(two_stuck_replicas_mend_each_other),
 	CHECK_TEST(a_patch_replaces_a_bad_key_that_has_changed),
@@ -775,6 +839,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_mend_lets_no_rebuild_drop_its_group),
 	CHECK_TEST(rebuilds_take_turns),
 	CHECK_TEST(a_rebuild_keeps_an_only_copy),
+	CHECK_TEST(a_rebuild_waits_for_the_kept_copy_of_a_former_member),
 	CHECK_TEST(an_interrupted_rebuild_gives_its_space_back),
 	CHECK_TEST(the_old_engine_stays_while_a_replica_refuses),
 	CHECK_TEST(the_last_copy_is_the_heir_even_if_damaged),

@@ -122,6 +122,7 @@ static bool tend_group(struct node_group *g, const struct kv_time *t)
 	if ((!damage && kv_replica_refused(g->replica, NULL)) || g->membership.deleting ||
 	    kv__is_halted(n))
 		return g->membership.deleting;
+	dispute_members(&g->repair.copy.dispute, n->cfg.id, &r->members); /* before it may go */
 	kv_replica_status(g->replica, t->mono_ns, &s);
 	g->membership.no_room &= placed && !s.member;
 	if (g->membership.retiring || ((held || g->membership.has_rubbish) && is_obsolete(g, &s))) {

@@ -117,6 +117,11 @@ void kv__copies_load(struct kv_node *n)
 	buf_release(&b);
 }
 
+bool kv__copies_may_be_kept(const struct kv_node *n)
+{
+	return datadir_has(&n->dir, KEPT) || datadir_has(&n->dir, "forked");
+}
+
 /* ---- disputes ---- */
 
 bool kv__copy_concedes(const struct node_group *g)
@@ -145,7 +150,7 @@ void kv__copies_tend(struct kv_node *n)
 		if (!kv__copy_concedes(g))
 			continue;
 		dispute_end(&g->repair.copy.dispute);
-		if (g->repair.copy.is.member)
+		if (copy_withdraws(&g->repair.copy))
 			kv__tally_withdraw(g);
 	}
 	save(n);

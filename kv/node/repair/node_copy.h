@@ -24,6 +24,7 @@ void kv__copy_disputed(struct node_group *g); /* after each change of g->repair.
 /* The operator's word. ERR_NOT_FOUND: it has no state. ERR_CONDITION: no repair can follow. */
 int kv__copy_discard(struct node_group *g);
 
+bool kv__copies_may_be_kept(const struct kv_node *n); /* by its files; needs no engine */
 void kv__copies_load(struct kv_node *n); /* before the replicas exist */
 void kv__copies_tend(struct kv_node *n); /* every KV_POLL_NS at least */
 

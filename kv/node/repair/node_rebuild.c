@@ -157,6 +157,7 @@ static int open_at(struct kv_node *n, const char *name, struct engine_config ec,
 /* ERR_CORRUPT: a group that must not be given up is unreadable. */
 static int copy_groups(struct kv_node *n, struct engine *fresh, struct msg *m)
 {
+	bool may_keep = kv__copies_may_be_kept(n); /* only the running node knows which copies */
 	int result = 0;
 
 	for (uint32_t i = 0; i < n->roster.group_count; i++) {
@@ -170,7 +171,7 @@ static int copy_groups(struct kv_node *n, struct engine *fresh, struct msg *m)
 		if (err && !unreadable)
 			return msg_set(m, err, "group %u: %s", i, err_text(err));
 		if (!err || n->repair.copied_ns[i] ||
-		    !kv_members_have(&n->roster.groups[i].members, n->cfg.id))
+		    (!may_keep && !kv_members_have(&n->roster.groups[i].members, n->cfg.id)))
 			continue;
 		n->repair.unreadable[i] = true;
 		result = msg_set(m, ERR_CORRUPT, "group %u must be repaired first", i);
@@ -400,6 +401,13 @@ static bool is_aside_gone(const struct kv_node *n)
 	return faccessat(n->dir.fd, ASIDE, F_OK, 0) != 0 && errno == ENOENT;
 }
 
+/* The last try has failed on this copy, and nothing has replaced it since. */
+static bool would_fail_again(const struct node_group *g)
+{
+	return g->node->repair.unreadable[g->id] && g->node->groups[g->id] &&
+	       kv_replica_damage(g->replica, NULL) && !was_copied(g->node, g->id);
+}
+
 void kv__rebuild_tend(struct kv_node *n)
 {
 	bool damaged = n->fenced, needed = false;
@@ -411,10 +419,13 @@ void kv__rebuild_tend(struct kv_node *n)
 
 		if (n->repair.unreadable[i] && !due && !n->groups[i]) /* there is nothing to lose */
 			n->repair.copied_ns[i] = 1;
+		if (!copy_may_drop(kv__copy(n->list[i]))) /* a peer's copy is no substitute */
+			n->repair.copied_ns[i] = 0;
 		damaged |= due || (kv_replica_refused(n->list[i]->replica, NULL) &&
 				   kv_members_have(&n->roster.groups[i].members, n->cfg.id));
 		needed |= (due || !copy_may_drop(kv__copy(n->list[i]))) &&
 			  kv__copy_step(n->list[i], broken) != COPY_REBUILD;
+		needed |= would_fail_again(n->list[i]);
 	}
 	await_turn(n, n->repair.rebuild_due && !needed && !n->fenced && !kv__is_halted(n));
 	if (!n->repair.has_aside || (damaged && !is_aside_gone(n)))

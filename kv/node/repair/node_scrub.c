@@ -365,6 +365,7 @@ static void take_command(struct node_group *g, struct kv_job *job)
 	tally = kv__tally_checked(g, c.id, buf_slice(&job->out));
 	queue_check(g, &tally, job);
 	g->scrub.counts = c.counts;
+	dispute_checked(&g->repair.copy.dispute, job->applied, c.counts && kv__copy(g)->is.member);
 	if (job->applied <= g->scrub.replayed)
 		dispute_end(&g->repair.copy.dispute);
 	follow_dispute(g, &c.record);

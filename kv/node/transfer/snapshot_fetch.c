@@ -59,6 +59,8 @@ static void end_install(struct snapshot_fetch *f)
 	kv__transfer_enter(f, TRANSFER_IDLE);
 	if (f->patch.least && f->stuck)
 		kv_replica_patched(g->replica);
+	if (!f->patch.least) /* no verdict is about the new state */
+		dispute_checked(&g->repair.copy.dispute, UINT64_MAX, false);
 	adopt_state(g);
 	if (f->goal == FETCH_REPAIR)
 		kv__repair_fetched(g, f->applied, 0);

@@ -200,7 +200,19 @@ static void the_audit_sees_each_wrong_action(void)
 	}
 }
 
+static void a_lost_copy_stays_a_rival_while_its_side_can_refill_it(void)
+{
+	for (enum copy_stage stage = 0; stage < COPY_STAGES; stage++) {
+		struct copy lost = make(COPY_LOST, AGREED, stage);
+		struct copy discarded = make(COPY_DISCARDED, AGREED, stage);
+
+		CHECK_INT_EQ(copy_withdraws(&lost), stage == COPY_ALONE);
+		CHECK_TRUE(copy_withdraws(&discarded));
+	}
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(a_lost_copy_stays_a_rival_while_its_side_can_refill_it),
 	CHECK_TEST(all_pairs_of_state_and_event),
 	CHECK_TEST(all_pairs_of_state_and_purpose),
 	CHECK_TEST(no_facts_let_a_kept_copy_be_overwritten),

@@ -123,6 +123,22 @@ static void a_copy_stays_kept_while_members_change(void)
 	CHECK_FALSE(dispute_keeps(&d));
 }
 
+static void a_copy_that_leaves_before_the_verdict_is_kept(void)
+{
+	for (uint64_t slot = 4; slot <= 6; slot += 2) { /* a replay; the verdict */
+		struct dispute d = {0};
+
+		dispute_checked(&d, 5, true);
+		CHECK_TRUE(dispute_has_history(&d));
+		restart(&d);
+		dispute_checked(&d, slot, false);
+		dispute_members(&d, 1, &three);
+		CHECK_FALSE(dispute_keeps(&d));
+		dispute_members(&d, 1, &(struct kv_members){3, {2, 3, 4}});
+		CHECK_INT_EQ(dispute_keeps(&d), slot < 5);
+	}
+}
+
 static bool same_letter(const void *votes, uint32_t a, uint32_t b)
 {
 	const char *letters = votes;
@@ -147,6 +163,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_discard_outlasts_the_notes_of_its_scrub),
 	CHECK_TEST(a_tally_needs_a_majority_against_each_new_rival),
 	CHECK_TEST(a_copy_stays_kept_while_members_change),
+	CHECK_TEST(a_copy_that_leaves_before_the_verdict_is_kept),
 	CHECK_TEST(a_majority_is_of_all_members),
 };
 CHECK_MAIN(tests)

@@ -194,9 +194,7 @@ static int handle_find(struct dir_cells *d, uint32_t file, bool direct, bool thr
 	for (struct handle *h = d->handles; h < d->handles + HANDLES; h++) {
 		*out = h;
 		if (h->fd >= 0 && h->file == file && direct && h->direct && is_removed(h->fd))
-			h->file = CELL_FILES_MAX;
-		if (h->file == CELL_FILES_MAX && h->users == 0)
-			handle_close(h);
+			h->direct = fcntl(h->fd, F_SETFL, 0) != 0; /* it may be the last copy */
 		if (h->fd >= 0 && h->file == file && h->direct == direct)
 			return 0;
 		if (h->users == 0 && thrifty)

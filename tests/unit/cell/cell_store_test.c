@@ -344,12 +344,14 @@ static void use_directory(struct cell_device *d)
 }
 
 /* The second round removes the whole directory. */
-static void lose_open_file(struct cell_device *d, const char *parent)
+static void lose_open_file(const char *parent)
 {
 	struct cell_ref old[BLOCKS], later[BLOCKS];
 	char path[64];
 
 	for (unsigned round = 0; round < 2; round++) {
+		struct cell_device *d = cell_device_dir(parent, "blocks");
+
 		reopen(d);
 		start();
 		put(old);
@@ -358,10 +360,13 @@ static void lose_open_file(struct cell_device *d, const char *parent)
 		if (round)
 			CHECK_ERR(get(old[1], true), ERR_CORRUPT);
 		put(later);
+		CHECK_OK(get(old[1], false));
+		CHECK_OK(get(later[1], false));
 		reopen(d);
 		CHECK_OK(get(later[1], true));
+		reopen(&disk->device);
+		cell_device_free(d);
 	}
-	reopen(&disk->device);
 }
 
 static void only_ext4_and_xfs_get_cells(void)
@@ -378,7 +383,7 @@ static void only_ext4_and_xfs_get_cells(void)
 			     fs.f_type == EXT4_SUPER_MAGIC || fs.f_type == XFS_SUPER_MAGIC);
 		if (d->writable) {
 			use_directory(d);
-			lose_open_file(d, paths[i]);
+			lose_open_file(paths[i]);
 		}
 		cell_device_free(d);
 		scratch_remove(paths[i]);

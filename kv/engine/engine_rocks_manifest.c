@@ -100,6 +100,13 @@ static void on_created(const char *path, int fd)
 	pthread_mutex_unlock(&m->lock);
 }
 
+static bool is_complete(const struct rocks_manifest *m)
+{
+	return buf_ok(&m->bytes) && m->bytes.len > 0 &&
+	       lseek(m->ours, 0, SEEK_CUR) == (off_t)m->bytes.len;
+}
+
+/* RocksDB has synced the manifest before it names it. */
 static void on_renamed(const char *path)
 {
 	struct rocks_manifest *m = lock_slot(path, CURRENT);
@@ -107,6 +114,8 @@ static void on_renamed(const char *path)
 	if (!m)
 		return;
 	m->is_current = true;
+	if (is_complete(m) && rocks__plain_fsync(m->dir_fd) == 0)
+		rocks__seal_write(m->dir_fd, m->name, m->bytes.len, m->crc);
 	pthread_mutex_unlock(&m->lock);
 }
 
@@ -165,12 +174,6 @@ static ssize_t on_write(const struct rocks_call *c, rocks_run *run)
 	n = append(m, c, run);
 	pthread_mutex_unlock(&m->lock);
 	return n;
-}
-
-static bool is_complete(const struct rocks_manifest *m)
-{
-	return buf_ok(&m->bytes) && m->bytes.len > 0 &&
-	       lseek(m->ours, 0, SEEK_CUR) == (off_t)m->bytes.len;
 }
 
 /* Until CURRENT names a manifest, a crash may give its name to another one. */

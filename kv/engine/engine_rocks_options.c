@@ -209,6 +209,7 @@ static void remove_if_empty_log(int dir, const char *name)
 static int prepare_files(const char *dir, struct msg *m)
 {
 	bool current = false, tables = false;
+	unsigned manifests = 0;
 	struct dirent *e;
 	DIR *d = opendir(dir);
 	int err;
@@ -217,9 +218,11 @@ static int prepare_files(const char *dir, struct msg *m)
 		return msg_set(m, err_from_errno(errno), "engine %s: %s", dir, strerror(errno));
 	while ((e = readdir(d)) != NULL) {
 		current |= strcmp(e->d_name, "CURRENT") == 0;
+		manifests += slice_has_prefix(slice_str(e->d_name), slice_str("MANIFEST-"));
 		tables |= has_suffix(e->d_name, ".sst") || has_suffix(e->d_name, ".blob");
 		remove_if_empty_log(dirfd(d), e->d_name);
 	}
+	current |= manifests == 1 && rocks__seal_restore(dirfd(d), dir);
 	err = rocks__seal_check(dirfd(d), dir, m);
 	closedir(d);
 	if (tables && !current)

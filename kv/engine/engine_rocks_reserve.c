@@ -77,7 +77,7 @@ static bool cut_file(const struct rocks *r, uint64_t bytes)
 	if (fd < 0)
 		return errno == ENOENT;
 	cut = lseek(fd, 0, SEEK_END) <= (off_t)bytes || ftruncate(fd, (off_t)bytes) == 0;
-	(void)fsync(fd);
+	(void)rocks__plain_fsync(fd); /* a mend of the manifest holds the lock of the hook */
 	close(fd);
 	return cut;
 }

@@ -94,7 +94,7 @@ try_damage() { # try_damage STATE KIND WAY
 	if [ "$1" = running ]; then node_kill 1 CONT; fi
 	if [ "$1" = stopped ] && ! starts; then
 		may_refuse "$@" || die "the node does not start"
-		grep '; replace it: .*`' "$LOG" || die "the refusal names no command"
+		grep 'run `' "$LOG" || die "the refusal names no command"
 		echo "$*" >>"$T/refusals"
 		intact
 		return

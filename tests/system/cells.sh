@@ -284,7 +284,7 @@ test_a_follower_passes_an_entry_that_nobody_can_read() {
 test_an_engine_that_is_set_aside_keeps_its_blocks() {
 	three_nodes
 	for n in 1 2 3; do node_kill $n TERM; done
-	echo nonsense >"$T/data/n1/engine/CURRENT"
+	echo nonsense | tee "$T"/data/n1/engine/{CURRENT,SEAL}
 	truncate -s 1M "$T/data/n1/blocks/0" # the log cannot bring the state back
 	serve 1 --metrics $METRICS
 	[ -d "$T/data/n1/engine.damaged" ]

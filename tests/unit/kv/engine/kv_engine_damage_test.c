@@ -105,6 +105,7 @@ static void check_damage(const char *part, void (*damage)(const char *path))
 	ef_work(g, 1, 400);
 	CHECK_OK(engine_flush(fx.engine));
 	ef_shut(&fx);
+	each_file("SEAL", delete); /* as in an engine of version 0.5.0 */
 	CHECK_TRUE(each_file(part, damage) > 0);
 	CHECK_ERR(open_and_read(&m), ERR_CORRUPT);
 	if (m.text[0])

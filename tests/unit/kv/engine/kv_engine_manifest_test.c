@@ -244,6 +244,24 @@ static void a_torn_end_and_a_bad_seal_stop_no_open(void)
 	reopen(0);
 }
 
+static void the_seal_restores_current(void)
+{
+	static const enum way ways[] = {FLIP, CUT, EMPTY, REMOVE, UNREADABLE};
+	struct msg m;
+	int fd;
+
+	for (size_t i = 0; i < sizeof(ways) / sizeof(ways[0]); i++) {
+		ef_shut(&fx);
+		damage("CURRENT", ways[i]);
+		reopen(1);
+	}
+	ef_shut(&fx);
+	fd = open(path_of("CURRENT"), O_WRONLY);
+	CHECK_TRUE(dprintf(fd, "MANIFEST-999999\n") > 0); /* a later one, which is lost */
+	close(fd);
+	CHECK_ERR(ef_try_open(&fx, &m), ERR_CORRUPT);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_scrub_mends_each_damage),
 	CHECK_TEST_WITH(setup, teardown, a_close_mends_both_files),
@@ -253,5 +271,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, an_incomplete_copy_replaces_nothing),
 	CHECK_TEST_WITH(setup, teardown, a_cut_manifest_costs_no_table),
 	CHECK_TEST_WITH(setup, teardown, a_torn_end_and_a_bad_seal_stop_no_open),
+	CHECK_TEST_WITH(setup, teardown, the_seal_restores_current),
 };
 CHECK_MAIN(tests)

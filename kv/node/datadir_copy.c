@@ -4,22 +4,29 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <stdio.h>
+#include <sys/sendfile.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/crc32c.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/metric.h"
 #include "kv/features.h"
 #include "kv/node/datadir_identity.h"
 
+#define SEAL_SIZE sizeof("copied 01234567")
+
 struct pair {
 	const char *name, *copy;
+	const char *seal;     /* the temporary file, which a write by any release uses up */
 	pthread_mutex_t lock; /* a mend must not overtake a write */
 };
 
 #define PAIR(name)                                                                                 \
 	{                                                                                          \
-		name, name DATADIR_COPY, PTHREAD_MUTEX_INITIALIZER                                 \
+		name, name DATADIR_COPY, name ".tmp", PTHREAD_MUTEX_INITIALIZER                    \
 	}
 
 static struct pair pairs[] = {
@@ -30,15 +37,68 @@ static struct pair pairs[] = {
 
 #define PAIRS_END (pairs + sizeof(pairs) / sizeof(pairs[0]))
 
+static bool is_named(const struct pair *p, const char *name)
+{
+	return strcmp(p->name, name) == 0;
+}
+
+static void seal_text(struct slice payload, char text[SEAL_SIZE])
+{
+	(void)snprintf(text, SEAL_SIZE, "copied %08x", crc32c(0, payload.p, payload.len));
+}
+
+/* No sync: a lost seal only proves nothing. */
+static void seal(const struct datadir *d, const struct pair *p, struct slice payload)
+{
+	int fd = openat(d->fd, p->seal, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+	char text[SEAL_SIZE];
+
+	if (fd < 0)
+		return;
+	seal_text(payload, text);
+	(void)!write(fd, text, sizeof(text));
+	close(fd);
+}
+
+/* True proves that @payload is the last one written. */
+static bool is_sealed(const struct datadir *d, const struct pair *p, struct slice payload)
+{
+	char wanted[SEAL_SIZE], found[SEAL_SIZE];
+	size_t len = sizeof(found);
+
+	seal_text(payload, wanted);
+	return datadir_read_secret(d, p->seal, found, &len, NULL) == 0 &&
+	       slice_eq(slice_of(found, len), slice_of(wanted, sizeof(wanted)));
+}
+
+/* One sync of data in place of two with metadata. The file is durable, so the copy may tear. */
+static bool overwrite_copy(const struct datadir *d, const struct pair *p)
+{
+	int from = openat(d->fd, p->name, O_RDONLY | O_CLOEXEC);
+	int to = openat(d->fd, p->copy, O_WRONLY | O_CLOEXEC);
+	struct stat file, copy;
+	bool ok = from >= 0 && to >= 0 && fstat(from, &file) == 0 && fstat(to, &copy) == 0 &&
+		  file.st_size >= copy.st_size &&
+		  sendfile(to, from, NULL, (size_t)file.st_size) == file.st_size &&
+		  fdatasync(to) == 0;
+
+	if (from >= 0)
+		close(from);
+	if (to >= 0)
+		close(to);
+	return ok;
+}
+
 /* A full disk may leave the file without a copy, but never with an old one. */
 static int write_copy(const struct datadir *d, const struct pair *p, struct slice payload,
 		      struct msg *m)
 {
 	int err = datadir__write_one(d, p->copy, payload, m);
 
-	if (err && (unlinkat(d->fd, p->copy, 0) == 0 || errno == ENOENT) && fsync(d->fd) == 0)
-		return 0;
-	return err;
+	if (!err || (unlinkat(d->fd, p->copy, 0) != 0 && errno != ENOENT) || fsync(d->fd) != 0)
+		return err;
+	(void)datadir__write_one(d, p->copy, payload, NULL); /* into the space of the old one */
+	return 0;
 }
 
 int datadir_write(const struct datadir *d, const char *name, struct slice payload, struct msg *m)
@@ -46,14 +106,16 @@ int datadir_write(const struct datadir *d, const char *name, struct slice payloa
 	struct pair *p = pairs;
 	int err;
 
-	while (p < PAIRS_END && strcmp(p->name, name) != 0)
+	while (p < PAIRS_END && !is_named(p, name))
 		p++;
 	if (p == PAIRS_END)
 		return datadir__write_one(d, name, payload, m);
 	pthread_mutex_lock(&p->lock);
 	err = datadir__write_one(d, name, payload, m);
-	if (!err)
+	if (!err && !(is_named(p, "peers") && overwrite_copy(d, p)))
 		err = write_copy(d, p, payload, m);
+	if (!err)
+		seal(d, p, payload);
 	pthread_mutex_unlock(&p->lock);
 	return err;
 }
@@ -88,28 +150,67 @@ static void tell(const struct datadir *d, const char *name, bool is_mended,
 	sum->damaged += !is_mended;
 }
 
-/* A sound file always wins: a crash, or an older program, may have left its copy behind. */
+/* The file is sound, and holds @payload. */
+static int mend_copy(const struct datadir *d, const struct pair *p, struct slice payload,
+		     struct datadir_mended *sum, struct msg *m)
+{
+	struct buf copy = BUF_INIT;
+	int copy_err = datadir_read(d, p->copy, &copy, NULL), err = 0;
+	bool was_sealed = is_sealed(d, p, payload);
+
+	if (copy_err || !slice_eq(payload, buf_slice(&copy))) {
+		bool is_written;
+
+		err = write_copy(d, p, payload, m);
+		is_written = !err && datadir_has(d, p->copy);
+		if (was_sealed && (!copy_err || is_damage(copy_err))) { /* no crash explains it */
+			tell(d, p->copy, is_written, sum);
+		} else if (!is_written) {
+			log_warn("cannot write %s/%s: is the disk full?", d->path, p->copy);
+			sum->damaged++;
+		}
+	}
+	if (!err && !was_sealed)
+		seal(d, p, payload);
+	buf_release(&copy);
+	return err;
+}
+
+/* A rename needs no space, and leaves the seal alone. */
+static int restore(const struct datadir *d, const struct pair *p, struct slice payload,
+		   struct datadir_mended *sum, struct msg *m)
+{
+	int err = 0;
+
+	if (renameat(d->fd, p->copy, d->fd, p->name) != 0 || fsync(d->fd) != 0)
+		err = msg_set(m, err_from_errno(errno), "cannot restore %s/%s: %s", d->path,
+			      p->name, strerror(errno));
+	tell(d, p->name, !err, sum);
+	return err ? err : mend_copy(d, p, payload, sum, m);
+}
+
+/* Without a seal a sound file wins: a crash, or an older program, may have left its copy behind. */
 static int mend(const struct datadir *d, const struct pair *p, bool trusts_copy,
 		struct datadir_mended *sum, struct msg *m)
 {
 	struct buf file = BUF_INIT, copy = BUF_INIT;
 	int file_err = datadir_read(d, p->name, &file, m);
 	int copy_err = datadir_read(d, p->copy, &copy, NULL), err = 0;
-	bool is_missing = file_err == ERR_NOT_FOUND && (!copy_err || is_damage(copy_err));
+	bool has_copy = !copy_err || is_damage(copy_err);
+	bool is_lost = is_damage(file_err) || (file_err == ERR_NOT_FOUND && has_copy);
+	bool is_proved = !copy_err && is_sealed(d, p, buf_slice(&copy));
+	bool is_stale = !file_err && is_proved && !slice_eq(buf_slice(&file), buf_slice(&copy));
 
-	if (!file_err) {
-		if (copy_err || !slice_eq(buf_slice(&file), buf_slice(&copy)))
-			err = write_copy(d, p, buf_slice(&file), m);
-		if (is_damage(copy_err))
-			tell(d, p->copy, !err, sum);
-	} else if (is_missing || is_damage(file_err)) {
-		bool restores = !copy_err && trusts_copy;
-
-		if (restores)
-			err = datadir__write_one(d, p->name, buf_slice(&copy), m);
-		else if (is_missing && trusts_copy)
+	if (is_stale || (is_lost && !copy_err && (trusts_copy || is_proved))) {
+		err = restore(d, p, buf_slice(&copy), sum, m);
+	} else if (!file_err) {
+		err = mend_copy(d, p, buf_slice(&file), sum, m);
+	} else if (is_lost) {
+		tell(d, p->name, false, sum);
+		if (is_named(p, "bad-keys")) /* a scrub finds them again */
+			(void)unlinkat(d->fd, p->copy, 0);
+		else if (!copy_err || file_err == ERR_NOT_FOUND)
 			err = ERR_CORRUPT;
-		tell(d, p->name, restores && !err, sum);
 	} else if (file_err != ERR_NOT_FOUND) {
 		err = file_err;
 	}
@@ -135,6 +236,13 @@ struct datadir_mended datadir_mend(const struct datadir *d)
 	return sum;
 }
 
+/* An older program writes these once, or never. */
+static bool stays_current(const struct pair *p)
+{
+	return is_named(p, "cluster") || is_named(p, "fenced") || is_named(p, "kept") ||
+	       is_named(p, "forked");
+}
+
 int datadir__mend_at_start(const struct datadir *d, struct msg *m)
 {
 	struct datadir_mended sum = {0};
@@ -144,18 +252,11 @@ int datadir__mend_at_start(const struct datadir *d, struct msg *m)
 
 	if ((err == ERR_NOT_FOUND || is_damage(err)) &&
 	    datadir__identity_read_file(&seen, "node" DATADIR_COPY, DATADIR_NODE_LATER, NULL) == 0)
-		err = kv_has(seen.level, KV_FEATURE_FILE_COPIES) ? 0 : ERR_CORRUPT;
+		err = 0;
 	if (err)
 		return err == ERR_NOT_FOUND ? 0 : err;
 	is_current = kv_has(seen.level, KV_FEATURE_FILE_COPIES);
-	for (struct pair *p = pairs; !err && p < PAIRS_END; p++) {
-		bool trusts_copy =
-			is_current || strcmp(p->name, "cluster") == 0; /* never changes */
-		uint32_t damaged = sum.damaged;
-
-		err = mend(d, p, trusts_copy, &sum, m);
-		if (!trusts_copy && sum.damaged > damaged) /* or a scrub would trust it */
-			(void)unlinkat(d->fd, p->copy, 0);
-	}
+	for (struct pair *p = pairs; !err && p < PAIRS_END; p++)
+		err = mend(d, p, is_current || stays_current(p), &sum, m);
 	return err;
 }

@@ -249,6 +249,8 @@ static void advise_on_damage(const struct kv_node *n, bool knows_members, struct
 			return;
 		}
 	}
+	if (!knows_members)
+		msg_add(m, "; if no other node has its data, restore a backup");
 	msg_add(m, KV_ADVICE_REPLACE "join with an empty directory");
 }
 
@@ -370,15 +372,21 @@ static int open_all(struct kv_node *n, struct msg *m)
 	int err =
 		datadir_open(n->cfg.dir, !n->cfg.id && n->cfg.join ? DATADIR_NODE_LATER : n->cfg.id,
 			     env_random(n->env), env_wall_ns(n->env), &n->dir, m);
+	bool knows_members;
 
 	n->cfg.id = n->dir.node;
 	if (!err)
 		err = open_identity(n, m);
+	knows_members = n->has_layout && (!err || err == ERR_AMNESIA);
 	if (!err)
 		err = open_threads(n, m);
 	if (!err)
 		err = recover(n, m);
-	return err ? err : go_online(n, m);
+	if (!err)
+		err = go_online(n, m);
+	if (err == ERR_CORRUPT || err == ERR_AMNESIA)
+		advise_on_damage(n, knows_members, m);
+	return err;
 }
 
 int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_node **out,
@@ -395,8 +403,6 @@ int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_no
 	for (n = node_new(cfg, l); (err = open_all(n, m)) != 0; n = node_new(cfg, l)) {
 		bool waits = err == ERR_NOSPACE && n->has_layout; /* a new node tells its user */
 
-		if (err == ERR_CORRUPT || err == ERR_AMNESIA)
-			advise_on_damage(n, n->list || err == ERR_AMNESIA, m);
 		n->dir.abandoned = true;
 		n->stopping = true;
 		kv_node_free(n);

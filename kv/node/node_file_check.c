@@ -147,6 +147,11 @@ void kv__file_check_soon(struct kv_node *n)
 		env_timer_set(n->env, &n->file_check->timer, env_mono_ns(n->env));
 }
 
+uint32_t kv__files_damaged(const struct kv_node *n)
+{
+	return (n->file_check ? n->file_check->small.damaged : 0) + wal_damage(n->wal).waiting;
+}
+
 bool kv__file_check_request(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct node_file_check *f = n->file_check;
@@ -163,7 +168,7 @@ bool kv__file_check_request(struct kv_node *n, const struct kv_caller *c, struct
 			    .node = n->cfg.id,
 			    .running = f->is_wanted || f->stage != STAGE_IDLE,
 			    .rewritten = f->small.rewritten + renewed(n) - f->renewed_before,
-			    .damaged = f->small.damaged + wal_damage(n->wal).waiting});
+			    .damaged = kv__files_damaged(n)});
 	buf_must(&b);
 	kv__answer(n, c, 0, 0, buf_slice(&b));
 	buf_release(&b);

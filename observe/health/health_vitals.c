@@ -70,7 +70,12 @@ static const json_t *highest(const json_t *all, const char *field)
 
 static void judge_disk(const json_t *v, uint32_t node, struct health *h)
 {
-	if (get(v, "damages") > 0)
+	if (get(v, "files_damaged") > 0)
+		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
+			     "node %u has damaged files, and may not start again: keep it running "
+			     "until `paxfs scrub --wait` passes",
+			     node);
+	else if (get(v, "damages") > 0)
 		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
 			     "the disk of node %u returns damaged data", node);
 	if (get(v, "log_stall_s") >= LOG_STALL_S)

@@ -177,6 +177,7 @@ json_t *vitals_json(struct vitals *v, uint32_t window_s)
 	vitals_put(o, "sync_ms", syncs ? sync_ns / syncs / NS_PER_MS : 0);
 	vitals_put(o, "no_room", since(then->tallies.no_room, now.tallies.no_room));
 	vitals_put(o, "reserve_used", now.reserve_used);
+	vitals_put(o, "files_damaged", now.files_damaged);
 	vitals_put(o, "damages", since(then->tallies.damages, now.tallies.damages));
 	vitals_put(o, "evictions", since(then->tallies.evictions, now.tallies.evictions));
 	vitals_put(o, "lapses", since(then->tallies.lapses, now.tallies.lapses));

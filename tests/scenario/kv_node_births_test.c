@@ -123,7 +123,7 @@ static void unsaved_story(struct kvf *k)
 
 	begin();
 	while (mkdir(file_of(3, "/roster.tmp"), 0700) != 0)
-		(void)fiber_sleep(NS_PER_MS); /* a write is under way */
+		kvf_remove(file_of(3, "/roster.tmp")); /* the seal */
 	CHECK_OK(add_up_to(2));
 	await_state(1, 2);
 	await_state(2, 2);
@@ -161,11 +161,13 @@ static void old_copy_story(struct kvf *k)
 	await_nothing(3, 2);
 	kvf_kill(k, 3);
 
+	kvf_remove(file_of(3, "/roster.copy"));
 	kvf_copy(file_of(3, ".old/roster"), file_of(3, "/roster"));
 	CHECK_ERR(kvf_start(k, 3), ERR_AMNESIA);
 
 	kvf_remove(file_of(3, ""));
 	kvf_copy(file_of(3, ".old"), file_of(3, ""));
+	kvf_remove(file_of(3, "/roster.tmp"));
 	CHECK_OK(mkdir(file_of(3, "/roster.tmp"), 0700)); /* the greeting comes before the group */
 	CHECK_OK(kvf_start(k, 3));
 	CHECK_TRUE(kvf_wait_logged(k, 3, "has seen newer data of group 2"));

@@ -327,6 +327,8 @@ static void halted_story(struct kvf *k)
 	doomed_founding = 0;
 	kvf_kill(k, 1);
 	kvf_copy(older, file);
+	snprintf(file, sizeof(file), "%s/roster.copy", f.nodes[1].dir);
+	kvf_remove(file);
 	CHECK_OK(kvf_start(k, 1));
 	CHECK_TRUE(roster_version() < newest);
 }
@@ -394,6 +396,8 @@ static void die_after_founding(void)
 	doomed_founding = 0;
 	kvf_kill(&f, 1);
 	kvf_copy(copy, note);
+	snprintf(note, sizeof(note), "%s/damaged.copy", f.nodes[1].dir);
+	kvf_remove(note);
 	CHECK_OK(kvf_start(&f, 1));
 	CHECK_TRUE(kvf_wait(&f, answers, NULL));
 }

@@ -26,6 +26,38 @@ test_a_bit_in_a_log_of_the_last_release() {
 	PAXFS=$LEVEL5 serve 1
 	[ "$(px get kept)" = APPLIED-LONG-AGO ]
 }
+test_copies_before_the_upgrade_is_finished() {
+	node_kill 1 TERM
+	mv "$T/data/n1/peers" "$T/peers" # the last release has outdated its copy
+	exits 1 'peers does not exist.*restore a backup' px node --data "$T/data/n1" --listen "$(at 1)"
+	mv "$T/peers" "$T/data/n1/peers"
+	serve 1
+	node_kill 1 TERM
+	truncate -s 20 "$T"/data/n1/{node,peers}
+	serve 1
+}
+test_a_sound_node_is_not_replaced() {
+	clear_away
+	found 1 1
+	node_kill 1 TERM
+	touch "$T/data/n1/replace"
+	serve 1
+	[ ! -e "$T/data/n1/replace" ]
+}
+test_health_tells_of_damage_that_stays() {
+	endpoints
+	rm "$T/data/n1/cluster.copy"
+	mkdir "$T/data/n1/cluster.copy.tmp"
+	px scrub
+	soon exits 1 'node 1 has damaged files' px health --all
+}
+test_the_only_copy_needs_a_backup() {
+	clear_away
+	found 1 1
+	node_kill 1 TERM
+	truncate -s 3 "$T"/data/n1/engine/{CURRENT,MANIFEST}*
+	exits 1 'only copy of group 0: restore a backup' px node --data "$T/data/n1" --listen "$(at 1)"
+}
 test_a_start_heals() {
 	clear_away
 	found 3 1

@@ -214,6 +214,7 @@ test_a_salvaged_copy_never_serves_beside_a_sound_one() {
 	put "$MNT" d0/next 1
 	node_kill 1
 	cp "$T/roster" "$T/data/n1/roster"
+	rm -f "$T/data/n1/roster.copy"
 	damage 1 d0/hit
 	touch "$T/data/n1/salvage"
 	serve 1

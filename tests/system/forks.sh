@@ -22,7 +22,7 @@ lose_writes() { # lose_writes COUNT: only node 2 has them afterwards, and all no
 	rm -r "$T/data/n1"
 	mv "$T/data/old" "$T/data/n1"
 }
-forget_acks() { cp "$T/peers" "$T/data/n2/peers"; } # as after a crash, so node 1 is not fenced
+forget_acks() { tee "$T"/data/n2/peers{,.copy} <"$T/peers" >/dev/null; } # as after a crash, so node 1 is not fenced
 go_on() { serve 1 && serve 3 && px put later y; }
 
 test_the_minority_stops_and_keeps_its_copy() {

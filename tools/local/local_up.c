@@ -91,9 +91,9 @@ static void advise_replacing(const struct local_store *s, uint32_t id, const cha
 		*advice = '\0';
 		cli_error(0, "%s; replace it:", m->text);
 		fprintf(stderr,
-			"  %smv %s %s.damaged\n"
-			"  %s%s local grow --data %s --nodes %u\n"
-			"  %s nodes replace %u --wait --endpoints %s\n",
+			"  %smv %s %s.damaged && "
+			"%s%s local grow --data %s --nodes %u && "
+			"%s nodes replace %u --wait --endpoints %s\n",
 			caller_sudo(), old, old, caller_sudo(), command, data, s->node_count + 1,
 			command, id, endpoints);
 		m->text[0] = '\0';

@@ -1,6 +1,7 @@
 #include "kv/node/status/node_vitals.h"
 
 #include "base/u64.h"
+#include "kv/node/node_file_check.h"
 #include "kv/node/node_internal.h"
 
 struct kv_vitals kv_node_vitals(struct kv_node *n)
@@ -23,6 +24,7 @@ struct kv_vitals kv_node_vitals(struct kv_node *n)
 		}
 	}
 	wal_stats_get(n->wal, &wal);
+	v.files_damaged = kv__files_damaged(n);
 	v.reserve_used = engine_reserve_missing(n->engine);
 	v.lapsed_session = leases.lapsed_client;
 	v.ahead_ns = kv__clock_ahead_ns(n);

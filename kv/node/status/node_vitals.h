@@ -36,6 +36,7 @@ const struct kv_volumes *kv_node_last_volumes(const struct kv_node *n);
 
 struct kv_vitals {
 	struct kv_tallies tallies;
+	uint32_t files_damaged;	 /* of the log and the small files: not healed yet */
 	uint64_t reserve_used;	 /* bytes of those that were set aside for a full disk */
 	uint64_t lapsed_session; /* of the last lapse */
 	uint64_t doubt_ns;	 /* of the oldest transaction in doubt */

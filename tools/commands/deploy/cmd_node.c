@@ -326,6 +326,17 @@ static void start_recorder(struct node_run *r)
 							     .mount_options = r->args.mount_options});
 }
 
+static int start_node(struct node_run *r, struct msg *m)
+{
+	int err = kv_node_start(&r->args.cfg, r->loop, &r->node, m);
+
+	if (!node_successor_follows(&r->args.cfg, err, &r->args.successor))
+		return err;
+	r->args.bootstrap_groups = 0;
+	m->text[0] = '\0';
+	return kv_node_start(&r->args.cfg, r->loop, &r->node, m);
+}
+
 static int start(struct node_run *r)
 {
 	static const int signals[] = {SIGINT, SIGTERM};
@@ -347,7 +358,7 @@ static int start(struct node_run *r)
 		r->args.cfg.observe = &r->topics.hook;
 		r->board = board_new(loop_env(r->loop), r->args.slow_ns);
 		board_attach(r->board, &r->args.cfg, &r->topics, &r->node);
-		err = kv_node_start(&r->args.cfg, r->loop, &r->node, &m);
+		err = start_node(r, &m);
 		node_data_advise_owner(r->args.cfg.dir, &m);
 	}
 	if (err)

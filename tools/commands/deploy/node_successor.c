@@ -115,7 +115,7 @@ static char *known_peers(const struct datadir *d, const char *join)
 
 static int get_admission(struct datadir *d, const char *join)
 {
-	char *peers = known_peers(d, join), *key = datadir_path(d, "key");
+	char *peers = known_peers(d, join), *key = exists(d, "key") ? datadir_path(d, "key") : NULL;
 	struct steering s = {
 		.options = {.endpoints = peers, .key_file = key, .timeout_ns = CLI_TIMEOUT_NS},
 		.run = ask_store,
@@ -135,7 +135,8 @@ static int get_admission(struct datadir *d, const char *join)
 		return rc;
 	return cli_error(
 		CLI_FAILED,
-		"the node is not replaced; each start tries again until you remove %s/" ORDER,
+		"the node is not replaced; while it is damaged, each start tries again until you "
+		"remove %s/" ORDER,
 		d->path);
 }
 
@@ -166,7 +167,8 @@ static int move_aside(const struct datadir *d)
 			       strerror(errno));
 	else
 		log_warn("joining as a new node; remove %s/" DATADIR_REPLACED
-			 " once `paxfs health` is OK, or if the new copies need its space",
+			 " once `paxfs health` is OK, or if the new copies need its space; "
+			 "drop --id and --bootstrap before you go back to 0.5.0",
 			 d->path);
 	free(list);
 	if (to >= 0)
@@ -216,13 +218,13 @@ static void take_token(const struct datadir *d, struct kv_node_config *cfg, stru
 	close(fd);
 }
 
-int node_successor_prepare(struct kv_node_config *cfg, struct node_successor *out)
+static int prepare(struct kv_node_config *cfg, bool is_damaged, struct node_successor *out)
 {
 	struct datadir d;
 	int rc = CLI_OK;
 
 	(void)datadir_inspect(cfg->dir, &d, NULL); /* its identity may be lost */
-	if ((exists(&d, ORDER) && exists(&d, "key")) || exists(&d, MOVING TOKEN))
+	if (is_damaged || (exists(&d, ORDER) && exists(&d, "fenced")) || exists(&d, MOVING TOKEN))
 		rc = replace(&d, cfg->join);
 	out->exists = exists(&d, DATADIR_REJOIN);
 	if (out->exists)
@@ -233,6 +235,24 @@ int node_successor_prepare(struct kv_node_config *cfg, struct node_successor *ou
 		take_token(&d, cfg, &out->token);
 	datadir_close(&d);
 	return rc;
+}
+
+int node_successor_prepare(struct kv_node_config *cfg, struct node_successor *out)
+{
+	return prepare(cfg, false, out);
+}
+
+bool node_successor_follows(struct kv_node_config *cfg, int start_err, struct node_successor *out)
+{
+	char *order = mem_must_printf("%s/" ORDER, cfg->dir);
+	bool follows = false;
+
+	if (start_err == ERR_CORRUPT || start_err == ERR_AMNESIA)
+		follows = access(order, F_OK) == 0 && prepare(cfg, true, out) == CLI_OK;
+	else if (start_err != ERR_LOCKED && unlink(order) == 0)
+		log_warn("removed %s: this start has found no damage that needs a new node", order);
+	mem_free(order);
+	return follows;
 }
 
 int node_successor_advise(const char *dir, const char *failure)

@@ -155,6 +155,8 @@ static void a_damaged_identity_is_told(void)
 
 	CHECK_OK(open_dir(1));
 	datadir_close(&dir);
+	snprintf(path, sizeof(path), "%s/node.copy", root);
+	CHECK_OK(unlink(path));
 	snprintf(path, sizeof(path), "%s/node", root);
 	CHECK_INT_EQ(truncate(path, 20), 0);
 	CHECK_ERR(open_dir(1), ERR_CORRUPT);

@@ -92,6 +92,20 @@ static uint32_t unconfirmed_member(const struct kv_survey *s, const struct kv_ro
 	return 0;
 }
 
+/* A group's level rises only when its epoch ends. A move that waited for that would never end. */
+static bool can_compare(const struct kv_survey *s, const struct kv_roster *r, uint32_t group)
+{
+	const struct kv_members *m = members_of(r, group);
+
+	for (uint32_t i = 0; i < m->count; i++) {
+		const struct kv_group_report *x = kv_survey_replica(s, m->ids[i], group);
+
+		if (x && x->serving && !kv_has(x->level, KV_FEATURE_SCRUB))
+			return false;
+	}
+	return true;
+}
+
 int kv_kept_check(const struct kv_survey *s, const struct kv_roster *r, uint32_t group,
 		  const struct kv_members *to, struct msg *m)
 {
@@ -105,6 +119,9 @@ int kv_kept_check(const struct kv_survey *s, const struct kv_roster *r, uint32_t
 	node = unconfirmed_member(s, r, group);
 	if (!node || kept || (to && !drops_a_copy(s, r, group, to)))
 		return 0;
+	if (to && !can_compare(s, r, group))
+		return msg_set(m, ERR_CONDITION,
+			       "group %u must reach the new level before it can compare tallies", group);
 	return msg_set(m, ERR_BUSY,
 		       "node %u has yet to compare its tally of group %u: see `paxfs scrub --status`",
 		       node, group);

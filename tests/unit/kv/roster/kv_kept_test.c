@@ -75,6 +75,15 @@ static void only_planned_drops_wait_for_tallies(void)
 	CHECK_OK(check(TO(1, 4, 3)));
 }
 
+static void no_move_waits_for_a_group_that_cannot_compare(void)
+{
+	copies[2].unconfirmed = copies[1].serving = true;
+	copies[1].level = KV_LEVEL_ROSTER;
+	CHECK_ERR(check(TO(1, 4, 3)), ERR_CONDITION);
+	copies[1].level++;
+	CHECK_ERR(check(TO(1, 4, 3)), ERR_BUSY);
+}
+
 static void reports_tell_it_behind_any_optional_field(void)
 {
 	copies[1].kept = 1;
@@ -99,6 +108,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, NULL, a_silent_kept_copy_stays_until_its_node_is_dead),
 	CHECK_TEST_WITH(setup, NULL, a_former_member_bars_only_its_own_return),
 	CHECK_TEST_WITH(setup, NULL, only_planned_drops_wait_for_tallies),
+	CHECK_TEST_WITH(setup, NULL, no_move_waits_for_a_group_that_cannot_compare),
 	CHECK_TEST_WITH(setup, NULL, reports_tell_it_behind_any_optional_field),
 };
 CHECK_MAIN(tests)

@@ -70,6 +70,7 @@ static void make_all_ready(void)
 		exhausted[id] = false;
 		replicas[id] = (struct kv_group_report){.holds = KV_HOLDS_STATE,
 							.epoch = group.epoch,
+							.level = KV_LEVEL,
 							.commit = END,
 							.applied = END,
 							.members = group.members,

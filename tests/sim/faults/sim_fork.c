@@ -256,12 +256,15 @@ static void find_damage(struct sim_item *item)
 /* Nobody leads, so a witness looks for a source before it knows that its side has lost. */
 static void return_damaged(void)
 {
-	static struct sim_item item = {.run = find_damage};
+	static struct sim_item items[SIM_NODES_MAX + 1];
 
 	stop(OLD); /* after a crash it might know only the common slots as chosen, and change sides */
 	sim_run(sim_now() + 2 * NS_PER_S);
 	start(WITNESS);
-	sim__loop_post(next_of(NULL, WITNESS)->loop, &item, sim_now());
+	FOR_EACH(n, WITNESS) {
+		items[n->id].run = find_damage;
+		sim__loop_post(n->loop, &items[n->id], sim_now());
+	}
 	await(all_are_kept, "a damaged copy with another history does not stop");
 	start(OLD);
 }

@@ -347,7 +347,7 @@ static void use_directory(struct cell_device *d)
 static void lose_open_file(const char *parent)
 {
 	struct cell_ref old[BLOCKS], later[BLOCKS];
-	char path[64];
+	char path[96];
 
 	for (unsigned round = 0; round < 2; round++) {
 		struct cell_device *d = cell_device_dir(parent, "blocks");

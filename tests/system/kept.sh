@@ -62,6 +62,7 @@ test_it_outlasts_restarts_and_a_scrub_that_it_misses() {
 test_a_former_member_keeps_it_until_the_command() {
 	endpoints
 	soon px groups members 1 1
+	mkdir "$T/data/n3/engine.damaged" # it may have more of that copy
 	serve 3
 	soon is_kept
 	soon exits 1 'node 3 differs' px groups members 1 1,2,3
@@ -75,8 +76,10 @@ test_a_former_member_keeps_it_until_the_command() {
 	px nodes drain 3 --wait >"$T/drain" 2>&1 &
 	soon grep -q 'copies of group 1 differ' "$T/drain"
 	never_logs 3 'is deleted'
+	[ -d "$T/data/n3/engine.damaged" ]
 	px groups discard 1 3 --yes -o json | jq -e '.group == 1 and .node == 3 and .member == false'
 	soon logs 3 'is deleted'
+	soon test ! -e "$T/data/n3/engine.damaged"
 	wait $!
 	soon none_is_kept
 }

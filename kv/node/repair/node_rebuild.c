@@ -416,15 +416,16 @@ void kv__rebuild_tend(struct kv_node *n)
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		struct copy_event broken = {COPY_ENGINE_BROKEN, .was_copied = was_copied(n, i)};
 		bool due = kv__repair_stage(n->list[i]) != KV_REPAIR_NONE;
+		bool kept = !copy_may_drop(kv__copy(n->list[i]));
 
 		if (n->repair.unreadable[i] && !due && !n->groups[i]) /* there is nothing to lose */
 			n->repair.copied_ns[i] = 1;
-		if (!copy_may_drop(kv__copy(n->list[i]))) /* a peer's copy is no substitute */
+		if (kept) /* a peer's copy is no substitute */
 			n->repair.copied_ns[i] = 0;
-		damaged |= due || (kv_replica_refused(n->list[i]->replica, NULL) &&
-				   kv_members_have(&n->roster.groups[i].members, n->cfg.id));
-		needed |= (due || !copy_may_drop(kv__copy(n->list[i]))) &&
-			  kv__copy_step(n->list[i], broken) != COPY_REBUILD;
+		damaged |= due || kept ||
+			   (kv_replica_refused(n->list[i]->replica, NULL) &&
+			    kv_members_have(&n->roster.groups[i].members, n->cfg.id));
+		needed |= (due || kept) && kv__copy_step(n->list[i], broken) != COPY_REBUILD;
 		needed |= would_fail_again(n->list[i]);
 	}
 	await_turn(n, n->repair.rebuild_due && !needed && !n->fenced && !kv__is_halted(n));

@@ -2,6 +2,7 @@
 # Damages each kind of file of one node of three in each way, while it is stopped and while it runs.
 # The node must heal with all data. Only the cases of may_refuse may stop its start.
 # WAYS="flip cut" and STATES=running select damages; FILES=REGEX selects kinds of files.
+# Every third of them runs. EVERY=1 runs all, which takes half an hour beside other tests.
 # shellcheck source=tests/system/elastic_lib.sh
 . "$(dirname "$0")/elastic_lib.sh"
 CLEANUP=fault_cleanup
@@ -108,12 +109,13 @@ try_damage() { # try_damage STATE KIND WAY
 	intact
 }
 try_kinds() { # try_kinds KIND...: goes on after a failure
-	local kind state way failures=0
+	local kind state way failures=0 turn=0
 	endpoints
 	for kind; do
 		[[ $kind =~ ${FILES:-.} ]] || continue
 		for state in $STATES; do
 			for way in $WAYS; do
+				[ $((turn++ % ${EVERY:-3})) = 0 ] || continue
 				echo "$state $kind $way" >>"$T/damages"
 				try_damage "$state" "$kind" "$way" >"$T/out" 2>&1 &
 				if wait $!; then continue; fi

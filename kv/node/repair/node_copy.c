@@ -175,5 +175,6 @@ int kv__copy_discard(struct node_group *g)
 	kv__copies_tend(g->node);
 	kv__touch(g);
 	kv__tend_soon(g->node);
+	kv__repair_soon(g->node); /* an old engine may have waited for this */
 	return 0;
 }

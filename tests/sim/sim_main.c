@@ -564,7 +564,7 @@ static const char *const fsync_texts[] = {
 };
 
 /* Returns how many kinds of events the seeds have not reached. */
-static unsigned complain_of_claims(const struct sim_result *s)
+static unsigned complain_of_claims(const struct sim_result *s, enum sim_generation generation)
 {
 	unsigned missing = 0;
 
@@ -572,6 +572,8 @@ static unsigned complain_of_claims(const struct sim_result *s)
 		if (s->fsync[i] || (i >= SIM_FSYNC_DEFERS && !s->fsync[SIM_FSYNC_DEFERS]))
 			continue;
 		if (i >= SIM_FSYNC_REAPED && !s->fsync[SIM_FSYNC_PARTS]) /* an old generation */
+			continue;
+		if (i == SIM_FSYNC_LOCKS_KEPT && generation < SIM_GEN_LOCK_DEFERRALS)
 			continue;
 		printf("FAILED: no %s\n", fsync_texts[i]);
 		missing++;
@@ -681,7 +683,7 @@ int main(int argc, char **argv)
 	run_all(&o, &t, begin);
 	t.failed += sim_space_complain(t.sum.faults);
 	if (o.all_steps && o.swarm.load == SIM_LOAD_FSYNC)
-		t.failed += complain_of_claims(&t.sum);
+		t.failed += complain_of_claims(&t.sum, o.swarm.generation);
 	else if (o.all_steps && o.swarm.patches)
 		t.failed += complain_of_patches(&t.sum);
 	else if (o.all_steps && o.swarm.cells)

@@ -147,6 +147,11 @@ static void discard(struct sim_item *item)
 		sim_violation("node %u refuses to discard group %u", plant.node, plant.group);
 }
 
+static bool is_flushed(void)
+{
+	return sim_disk_engine_has(sim_node_of(plant.node)->machine.disk, plant.group, PLANTED);
+}
+
 static void keep_and_discard(void)
 {
 	struct sim_node *n = sim_node_of(plant.node);
@@ -154,7 +159,7 @@ static void keep_and_discard(void)
 
 	sim_run(sim_now() + 3 * NS_PER_S);
 	sim_scrub_stop();
-	if (!is_found() || !sim_disk_engine_has(n->machine.disk, plant.group, PLANTED))
+	if (!sim_run_until(is_flushed, FIND_MAX_NS) || !is_found())
 		sim_violation("node %u has not kept its copy of group %u", plant.node, plant.group);
 	sim__loop_post(n->loop, &command, sim_now());
 }

@@ -1,6 +1,7 @@
 /* Reaping: deleting what nobody can reach any more. Every step can be repeated, by anybody: the G
  * record goes with the last one. */
 #include "base/bytes.h"
+#include "fs/claim/claim.h"
 #include "fs/handover/handover_internal.h"
 
 #define RETRY_NS     (1 * NS_PER_S)
@@ -192,6 +193,7 @@ static int reap_inode(struct fs *fs, fs_ino ino)
 {
 	struct fs_inode rec = {.data_id = ino};
 	struct fs_op op;
+	uint64_t drops = fs->claims ? fs->claims->queue.drops : 0;
 	uint32_t renewals = 0;
 	bool present = false;
 	int err;
@@ -231,6 +233,11 @@ static int reap_inode(struct fs *fs, fs_ino ino)
 	if (err <= 0 && present && rec.nlink == 0 && rec.type == FS_T_FILE && rec.data_id != ino &&
 	    (err || !volume_of(ino) || fs__reap_now(fs, rec.data_id, FS_REAP_DATA) != 0))
 		fs__reap_later(fs, rec.data_id, FS_REAP_DATA);
+	if (err >= 0 && !present && fs->claims) { /* an earlier try may have only queued that */
+		int lost = claim__await_kept(fs, fs->claims->queue.last, drops);
+
+		err = lost ? lost : err;
+	}
 	if (err)
 		return err > 0 ? 0 : err;
 	return reap_remains(fs, ino);

@@ -125,17 +125,6 @@ static int reap_run(struct fs *fs, const struct doomed *v, uint32_t count, uint6
 	return err;
 }
 
-static int await_deletions(struct fs *fs, uint64_t batch, uint64_t drops)
-{
-	struct fs_claims *c = fs->claims;
-	int err;
-
-	if (!c || batch == 0)
-		return 0;
-	err = claim__await(c, batch, claim__deadline(c, fs->o.flush_wait_ns));
-	return c->queue.drops != drops ? ERR_OUTCOME : err;
-}
-
 int hold__reap(struct fs *fs, const struct hold_list *inos)
 {
 	struct doomed *v = mem_must_alloc(sizeof(*v) * (inos->count + 1));
@@ -159,7 +148,7 @@ int hold__reap(struct fs *fs, const struct hold_list *inos)
 		err = reap_run(fs, v + i, n, &batch);
 	}
 	mem_free(v);
-	return err ? err : await_deletions(fs, batch, drops);
+	return err ? err : claim__await_kept(fs, batch, drops);
 }
 
 /* If a batch with a program's change is dropped, the other mounts search for this one's G records. */
@@ -171,5 +160,5 @@ bool hold__reap_claimed(struct fs *fs, fs_ino ino)
 
 	if (delete_small(fs, &s) != 0 || s.alone[0])
 		return false;
-	return (q->open && q->open->changes > 0) || await_deletions(fs, batch, drops) == 0;
+	return (q->open && q->open->changes > 0) || claim__await_kept(fs, batch, drops) == 0;
 }

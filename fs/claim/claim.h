@@ -193,5 +193,7 @@ void claim__changed(void *claims, struct txn_entry *e);
 void claim__written(struct fs_claims *c, const struct txn_mini *m, uint64_t stamp, bool by_program);
 int claim__wait_for_space(struct fs_claims *c, uint64_t deadline_ns); /* 1: it has blocked */
 int claim__await(struct fs_claims *c, uint64_t batch, uint64_t deadline_ns);
+/* The same, also without claims. ERR_OUTCOME: `queue.drops` has passed @drops. */
+int claim__await_kept(struct fs *fs, uint64_t batch, uint64_t drops);
 
 #endif

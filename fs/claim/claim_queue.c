@@ -387,6 +387,17 @@ int claim__await(struct fs_claims *c, uint64_t batch, uint64_t deadline_ns)
 	return q->landed >= batch ? 0 : err;
 }
 
+int claim__await_kept(struct fs *fs, uint64_t batch, uint64_t drops)
+{
+	struct fs_claims *c = fs->claims;
+	int err;
+
+	if (!c || batch == 0)
+		return 0;
+	err = claim__await(c, batch, claim__deadline(c, fs->o.flush_wait_ns));
+	return c->queue.drops != drops ? ERR_OUTCOME : err;
+}
+
 bool fs__claims_queued(const struct fs *fs)
 {
 	return fs->claims && fs->claims->queue.landed < fs->claims->queue.last;

@@ -169,6 +169,27 @@ FSC_CASE(a_dropped_deletion_after_a_forget_is_repeated)
 	drop_deletion(m, true);
 }
 
+/* The first try times out. The second one finds the inode deleted, but only in the overlay. */
+FSC_CASE(a_second_try_does_not_trust_a_queued_deletion)
+{
+	uint64_t inodes;
+
+	set_up(m, true);
+	claim(dir);
+	CHECK_OK(fs_setxattr(c->fs, fsc_ino(c, dir, "n0"), slice_str("user.a"), slice_str("b"), 0));
+	CHECK_OK(fsc_unlink(c, dir, "n0"));
+	CHECK_OK(fs_drain(c->fs));
+	inodes = fsx_count(c->x, FS_KIND_INODE);
+	c->fs->o.flush_wait_ns = 3 * NS_PER_S;
+	fsx_claiming.hold_batches = true;
+	pass(4 * NS_PER_S + HOLD_RETRY_NS);
+	fsx_claiming.batch_error = ERR_OUTCOME;
+	fsx_claiming.hold_batches = false;
+	pass(3 * HOLD_RETRY_NS);
+	CHECK_U64_EQ(c->fs->claims->queue.drops, 1);
+	CHECK_U64_EQ(fsx_count(c->x, FS_KIND_INODE), inodes - 1);
+}
+
 FSC_CASE(long_reads_pass_the_overlay_by_and_see_its_changes)
 {
 	static const uint8_t mib[WRITE_SIZE_MAX];
@@ -204,6 +225,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(reaping_in_the_store_does_not_wait_for_the_queue),
 	CHECK_TEST(a_dropped_deletion_from_the_list_is_repeated),
 	CHECK_TEST(a_dropped_deletion_after_a_forget_is_repeated),
+	CHECK_TEST(a_second_try_does_not_trust_a_queued_deletion),
 	CHECK_TEST(long_reads_pass_the_overlay_by_and_see_its_changes),
 };
 CHECK_MAIN(tests)

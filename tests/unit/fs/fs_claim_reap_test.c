@@ -182,7 +182,9 @@ FSC_CASE(a_second_try_does_not_trust_a_queued_deletion)
 	inodes = fsx_count(c->x, FS_KIND_INODE);
 	c->fs->o.flush_wait_ns = 3 * NS_PER_S;
 	fsx_claiming.hold_batches = true;
-	pass(4 * NS_PER_S + HOLD_RETRY_NS);
+	pass(NS_PER_S);
+	claim__end_all(c->fs->claims);
+	pass(3 * NS_PER_S + HOLD_RETRY_NS);
 	fsx_claiming.batch_error = ERR_OUTCOME;
 	fsx_claiming.hold_batches = false;
 	pass(3 * HOLD_RETRY_NS);

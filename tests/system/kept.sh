@@ -63,6 +63,7 @@ test_a_former_member_keeps_it_until_the_command() {
 	endpoints
 	soon px groups members 1 1
 	mkdir "$T/data/n3/engine.damaged" # it may have more of that copy
+	echo data >"$T/data/n3/engine.damaged/old"
 	serve 3
 	soon is_kept
 	soon exits 1 'node 3 differs' px groups members 1 1,2,3

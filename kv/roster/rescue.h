@@ -103,6 +103,8 @@ struct kv_survivor *kv_rescue_survivor(const struct kv_rescue *r, uint32_t node)
 /* ---- rescue_shards.c: pure ---- */
 
 void kv_rescue_plan_shards(struct kv_rescue *r); /* places and group_count, from roster and groups */
+/* Then: does the map differ from what the groups own, although no move explains that? */
+bool kv_rescue_map_is_wrong(const struct kv_rescue *r);
 /* The shard of the new map that follows @s, which begins zeroed. False: the end, or no `places`. */
 bool kv_rescue_next_shard(const struct kv_rescue *r, struct kv_rescue_shard *s);
 void kv_rescue_places_of(const struct kv_rescue *r, uint32_t group, uint8_t out[KV_PLACES_SIZE]);

@@ -66,6 +66,16 @@ static void claim_all(struct kv_rescue *r, uint32_t group)
 		claim(r, group, place, leftover);
 }
 
+/* An intact group that never gave a place away has forked before the move. The operator has chosen
+ * its history, so its copy beats the target's. */
+static void take_back(struct kv_rescue *r, uint32_t group)
+{
+	for (uint32_t place = 0; r->groups[group].fate == KV_FATE_INTACT && place < KV_PLACES; place++)
+		if (r->places[place].group != group && kv_places_have(holdings_of(r, group)->owned, place) &&
+		    has_moved_on(r, group, place) && !kv_roster_move_at(&r->roster, place))
+			r->places[place] = (struct kv_rescue_place){group, KV_SHARD_OUTDATED};
+}
+
 void kv_rescue_plan_shards(struct kv_rescue *r)
 {
 	bool has_changed = r->roster.reshaped;
@@ -85,9 +95,24 @@ void kv_rescue_plan_shards(struct kv_rescue *r)
 		r->places[place] = (struct kv_rescue_place){mapped_group(r, place), KV_SHARD_LOST};
 	for (uint32_t group = 1; group < r->roster.group_count; group++)
 		claim_all(r, group);
+	for (uint32_t group = 1; group < r->roster.group_count; group++)
+		take_back(r, group);
 }
 
 /* ---- the result ---- */
+
+bool kv_rescue_map_is_wrong(const struct kv_rescue *r)
+{
+	for (uint32_t group = 1; group < r->roster.group_count; group++)
+		if (holdings_of(r, group)->move > r->roster.version)
+			return false; /* the map is only late */
+	for (uint32_t place = 0; r->places && place < KV_PLACES; place++)
+		if ((r->places[place].group != mapped_group(r, place) ||
+		     r->places[place].fate != KV_SHARD_KEPT) &&
+		    !kv_roster_move_at(&r->roster, place))
+			return true;
+	return false;
+}
 
 bool kv_rescue_next_shard(const struct kv_rescue *r, struct kv_rescue_shard *s)
 {

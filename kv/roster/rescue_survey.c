@@ -316,6 +316,34 @@ static int foresee(struct kv_rescue *r, struct msg *m)
 	return err;
 }
 
+static bool members_are_wrong(const struct kv_rescue *r)
+{
+	for (uint32_t i = 0; i < r->roster.group_count; i++) {
+		const struct kv_roster_group *listed = &r->roster.groups[i];
+		const struct kv_survivor *heir = kv_rescue_survivor(r, r->groups[i].heir);
+
+		CHECK(heir && r->groups[i].fate == KV_FATE_INTACT);
+		if (!kv_members_same(&heir->remains[i].members, &listed->members) &&
+		    !kv_members_same(&heir->remains[i].members, &listed->target))
+			return true;
+	}
+	return false;
+}
+
+/* All groups are intact. But after a fork, the newest roster may describe the other history. */
+static int check_roster(struct kv_rescue *r, struct msg *m)
+{
+	int err = foresee(r, m);
+
+	r->needed = !err && (members_are_wrong(r) || kv_rescue_map_is_wrong(r));
+	if (!r->needed) {
+		buf_reset(&r->doubts);
+		mem_free(r->places);
+		r->places = NULL;
+	}
+	return err;
+}
+
 int kv_rescue_survey(const struct kv_rescue_config *cfg, struct kv_rescue **out, struct msg *m)
 {
 	struct kv_rescue *r = *out = mem_must_alloc(sizeof(*r));
@@ -327,6 +355,8 @@ int kv_rescue_survey(const struct kv_rescue_config *cfg, struct kv_rescue **out,
 	err = rescue__take_stock(r, m);
 	if (!err && r->needed)
 		err = foresee(r, m);
+	else if (!err && kv_has(r->mark, KV_FEATURE_HISTORIES))
+		err = check_roster(r, m);
 	r->repeated = r->roster.rescue.token != 0;
 	for (uint32_t id = 0; !err && id < NODES_MAX; id++) {
 		r->repeated &= !cfg->dead.has[id] || was_given_up(r, id);

@@ -7,6 +7,7 @@
 #include "kv/scrub_wire.h"
 #include "kv/wire.h"
 #include "tools/ask/asking.h"
+#include "tools/ask/map_check.h"
 
 static bool has_source(const struct census *c, uint32_t group, uint32_t node)
 {
@@ -44,6 +45,37 @@ static int check(const struct census *c, uint32_t group, uint32_t node)
 				 "If no majority is left, only `paxfs rescue` helps",
 				 group);
 	return CLI_OK;
+}
+
+static void keep_fault(void *ctx, uint32_t group, const char *text)
+{
+	(void)group;
+	msg_set(ctx, 0, "%s", text);
+}
+
+/* A returning node spreads its membership if that is newer. The history that stays must fit it. */
+static int check_membership(const struct steering *s)
+{
+	const struct census *c = s->census;
+	struct reach_way way = cli_way(s->session);
+	struct msg fault = {""}, m = {""};
+	int rc, err;
+
+	for (uint32_t i = 0; i < c->roster.group_count; i++)
+		if (!kv_survey_leader(&c->survey, &c->roster, i))
+			return cli_error(CLI_FAILED,
+					 "group %u has no leader among its recorded members: try again, or "
+					 "choose one history with `paxfs rescue`",
+					 i);
+	if ((rc = cli_connect(s->session, CLI_CLIENT)) != CLI_OK)
+		return rc;
+	if ((err = map_check(&way, s->session->client, keep_fault, &fault, &m)) != 0)
+		return cli_failure(s->session, err, &m);
+	if (!fault.text[0])
+		return CLI_OK;
+	return cli_error(CLI_FAILED,
+			 "%s. Only a rescue mends that: stop node %u, and run `paxfs rescue --dead %u`",
+			 fault.text, s->request.node, s->request.node);
 }
 
 static int confirm(const struct steering *s)
@@ -92,6 +124,8 @@ int groups_discard(struct steering *s)
 	int rc = check(s->census, group, node);
 	bool member;
 
+	if (rc == CLI_OK && kv_report_group(s->census->survey.of[node], group)->forked)
+		rc = check_membership(s);
 	if (rc == CLI_OK)
 		rc = confirm(s);
 	if (rc == CLI_OK)

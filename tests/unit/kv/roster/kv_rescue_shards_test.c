@@ -205,6 +205,31 @@ static void taken_beats_a_source_that_still_gives(void)
 	check_shard(0, 2, KV_SHARD_KEPT);
 }
 
+static void no_step_of_a_move_makes_the_map_wrong(void)
+{
+	begin(0, 2);
+	while (due[1] <= END) {
+		step(1);
+		for (unsigned i = 0; i < roster_count; i++) {
+			plan(&rosters[i]);
+			CHECK_FALSE(kv_rescue_map_is_wrong(&r));
+		}
+	}
+}
+
+static void a_source_that_forked_before_the_move_keeps_its_shard(void)
+{
+	move(0, 2, END);
+	groups[1].count = 1;
+	plan(&roster);
+	CHECK_TRUE(kv_rescue_map_is_wrong(&r));
+	check_shard(0, 1, KV_SHARD_OUTDATED);
+	groups[2].count = 1;
+	plan(&roster);
+	CHECK_TRUE(kv_rescue_map_is_wrong(&r));
+	check_shard(0, 1, KV_SHARD_KEPT);
+}
+
 static void a_leftover_beats_an_older_owner(void)
 {
 	cut(1);
@@ -371,6 +396,8 @@ static void the_freshest_copy_wins(void)
 static const struct check_test tests[] = {
 	T(a_store_that_never_changed_has_no_plan),
 	T(taken_beats_a_source_that_still_gives),
+	T(no_step_of_a_move_makes_the_map_wrong),
+	T(a_source_that_forked_before_the_move_keeps_its_shard),
 	T(a_leftover_beats_an_older_owner),
 	T(a_leftover_is_current_if_nobody_took_it),
 	T(an_intact_group_cannot_bring_back_what_it_gave),

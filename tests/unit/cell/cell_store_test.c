@@ -1,4 +1,5 @@
 /* What pins a cell, which cells a set gets, and when their space returns; the real directory. */
+#include <fcntl.h>
 #include <linux/magic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -343,30 +344,56 @@ static void use_directory(struct cell_device *d)
 	reopen(&disk->device);
 }
 
-/* The second round removes the whole directory. */
+enum loss { BEFORE_WRITE, BEFORE_SCRUB, BEFORE_GROWTH, BEFORE_SYNC, REPLACED_BEFORE_SYNC, LOSSES };
+
+static const struct cell_device_ops *real_ops;
+static char victim[96];
+static enum loss loss;
+
+static int remove_and_sync(struct cell_device *d, uint32_t file, struct msg *m)
+{
+	scratch_remove(victim);
+	if (loss == REPLACED_BEFORE_SYNC)
+		CHECK_OK(close(creat(victim, 0600)));
+	d->ops = real_ops;
+	return d->ops->sync(d, file, m);
+}
+
 static void lose_open_file(const char *parent)
 {
+	struct cell_device *d = cell_device_dir(parent, "blocks");
 	struct cell_ref old[BLOCKS], later[BLOCKS];
-	char path[96];
+	struct cell_device_ops ops = *d->ops;
 
-	for (unsigned round = 0; round < 2; round++) {
-		struct cell_device *d = cell_device_dir(parent, "blocks");
+	real_ops = d->ops;
+	ops.sync = remove_and_sync;
+	reopen(d);
+	start();
+	put(old);
+	CHECK_OK(get(old[1], false));
+	snprintf(victim, sizeof(victim), "%s/blocks%s", parent, loss == BEFORE_SCRUB ? "" : "/0");
+	if (loss < BEFORE_SYNC)
+		scratch_remove(victim);
+	else
+		d->ops = &ops;
+	if (loss == BEFORE_SCRUB)
+		CHECK_OK(get(old[1], true));
+	if (loss == BEFORE_GROWTH)
+		CHECK_OK(d->ops->back(d, 4 * STEP, STEP, NULL));
+	put(later);
+	CHECK_OK(get(old[1], false));
+	CHECK_OK(get(later[1], false));
+	reopen(&disk->device);
+	cell_device_free(d);
 
-		reopen(d);
-		start();
-		put(old);
-		snprintf(path, sizeof(path), "%s/blocks%s", parent, round ? "" : "/0");
-		scratch_remove(path);
-		if (round)
-			CHECK_ERR(get(old[1], true), ERR_CORRUPT);
-		put(later);
-		CHECK_OK(get(old[1], false));
-		CHECK_OK(get(later[1], false));
-		reopen(d);
-		CHECK_OK(get(later[1], true));
-		reopen(&disk->device);
-		cell_device_free(d);
+	d = cell_device_dir(parent, "blocks");
+	reopen(d);
+	for (uint32_t i = 0; i < BLOCKS; i++) {
+		CHECK_OK(get(later[i], true));
+		CHECK_INT_EQ(get(old[i], true), loss == REPLACED_BEFORE_SYNC ? ERR_CORRUPT : 0);
 	}
+	reopen(&disk->device);
+	cell_device_free(d);
 }
 
 static void only_ext4_and_xfs_get_cells(void)
@@ -383,7 +410,8 @@ static void only_ext4_and_xfs_get_cells(void)
 			     fs.f_type == EXT4_SUPER_MAGIC || fs.f_type == XFS_SUPER_MAGIC);
 		if (d->writable) {
 			use_directory(d);
-			lose_open_file(paths[i]);
+			for (loss = 0; loss < LOSSES; loss++)
+				lose_open_file(paths[i]);
 		}
 		cell_device_free(d);
 		scratch_remove(paths[i]);

@@ -40,6 +40,7 @@ struct rocks_manifest {
 	int ours;	 /* a duplicate of `theirs`, or -1 */
 	int replacement; /* RocksDB gets this file at its next write; or -1 */
 	bool is_current; /* RocksDB has named the manifest in CURRENT */
+	bool owes_sync;	 /* of the directory: a power cut may undo the last mend */
 	struct buf bytes;
 	uint32_t crc;
 };
@@ -63,7 +64,7 @@ static void forget(struct rocks_manifest *m)
 	set_fd(&m->replacement, -1);
 	buf_release(&m->bytes);
 	m->crc = 0;
-	m->is_current = false;
+	m->is_current = m->owes_sync = false;
 }
 
 /* ---- recording ---- */
@@ -127,13 +128,19 @@ static bool is_same_file(int a, int b)
 	       x.st_ino == y.st_ino;
 }
 
+static bool sync_names(struct rocks_manifest *m)
+{
+	m->owes_sync = m->owes_sync && rocks__plain_fsync(m->dir_fd) != 0;
+	return !m->owes_sync;
+}
+
 /* Only during a call of RocksDB is its descriptor sure to stay open, so the switch happens here. */
 static ssize_t append(struct rocks_manifest *m, const struct rocks_call *c, rocks_run *run)
 {
 	ssize_t n;
 
 	if (m->replacement >= 0) {
-		if (dup3(m->replacement, c->fd, O_CLOEXEC) < 0)
+		if (!sync_names(m) || dup3(m->replacement, c->fd, O_CLOEXEC) < 0)
 			return -1;
 		set_fd(&m->ours, m->replacement);
 		m->replacement = -1;
@@ -244,7 +251,7 @@ static bool write_synced(int fd, struct slice bytes)
 }
 
 /* Once the new file has the name, its descriptor replaces *@kept. */
-static int replace(const struct rocks_manifest *m, const char *name, struct slice bytes, int *kept)
+static int replace(struct rocks_manifest *m, const char *name, struct slice bytes, int *kept)
 {
 	int fd, err;
 
@@ -253,7 +260,8 @@ static int replace(const struct rocks_manifest *m, const char *name, struct slic
 	if (fd >= 0 && write_synced(fd, bytes) &&
 	    renameat(m->dir_fd, TEMPORARY, m->dir_fd, name) == 0) {
 		set_fd(kept, fd);
-		return rocks__plain_fsync(m->dir_fd) == 0 ? 0 : ERR_IO;
+		m->owes_sync = true;
+		return sync_names(m) ? 0 : ERR_IO;
 	}
 	err = rocks__lacks_space(-1) ? ERR_NOSPACE : ERR_IO;
 	set_fd(&fd, -1);
@@ -261,11 +269,13 @@ static int replace(const struct rocks_manifest *m, const char *name, struct slic
 	return err;
 }
 
-static int mend_file(const struct rocks_manifest *m, const char *name, struct slice bytes,
+static int mend_file(struct rocks_manifest *m, const char *name, struct slice bytes,
 		     int writer, int *kept)
 {
 	int err = compare(m, name, bytes, writer);
 
+	if (!err && !sync_names(m))
+		return ERR_IO;
 	if (err != ERR_CORRUPT)
 		return err;
 	metric_note_damage(DAMAGE_ENGINE);

@@ -188,28 +188,73 @@ static void mends_beside_flushes_lose_nothing(void)
 	reopen(0);
 }
 
-/* The test plays a RocksDB that writes by a call without a hook. */
+struct played { /* the test plays RocksDB */
+	char dir[96];
+	struct rocks_manifest *manifest;
+	int fd;
+};
+
+static void play_open(struct played *p)
+{
+	char path[128];
+
+	CHECK_TRUE(snprintf(p->dir, sizeof(p->dir), "%s/other", fx.dir) < (int)sizeof(p->dir));
+	CHECK_INT_EQ(mkdir(p->dir, 0700), 0);
+	p->manifest = rocks__manifest_new(fx.engine, p->dir);
+	(void)snprintf(path, sizeof(path), "%s/MANIFEST-000001", p->dir);
+	p->fd = open(path, O_WRONLY | O_CREAT, 0600);
+	CHECK_INT_EQ(write(p->fd, "seen", 4), 4);
+	(void)snprintf(path, sizeof(path), "%s/CURRENT", p->dir);
+	close(creat(path, 0600));
+	CHECK_INT_EQ(rename(path, path), 0);
+}
+
+static void play_close(struct played *p, off_t size)
+{
+	struct stat st;
+
+	close(p->fd);
+	rocks__manifest_free(p->manifest);
+	CHECK_TRUE(stat(path_of("other/" MANIFEST), &st) == 0 && st.st_size == size);
+}
+
 static void an_incomplete_copy_replaces_nothing(void)
 {
-	char *dir = mem_must_printf("%s/other", fx.dir), path[128], current[128];
-	struct rocks_manifest *m;
-	struct stat st;
-	int fd;
+	struct played p;
 
-	CHECK_INT_EQ(mkdir(dir, 0700), 0);
-	m = rocks__manifest_new(fx.engine, dir);
-	(void)snprintf(path, sizeof(path), "%s/MANIFEST-000001", dir);
-	(void)snprintf(current, sizeof(current), "%s/CURRENT", dir);
-	fd = open(path, O_WRONLY | O_CREAT, 0600);
-	CHECK_INT_EQ(write(fd, "seen", 4), 4);
-	CHECK_INT_EQ(dprintf(fd, "unseen"), 6);
-	close(creat(current, 0600));
-	CHECK_INT_EQ(rename(current, current), 0);
-	CHECK_OK(rocks__manifest_mend(m));
-	CHECK_TRUE(stat(path, &st) == 0 && st.st_size == 10);
-	close(fd);
-	rocks__manifest_free(m);
-	mem_free(dir);
+	play_open(&p);
+	CHECK_INT_EQ(dprintf(p.fd, "unseen"), 6); /* a call without a hook */
+	CHECK_OK(rocks__manifest_mend(p.manifest));
+	play_close(&p, 10);
+}
+
+static void reopen_descriptors(const char *dir, int flags)
+{
+	int fresh = open(dir, flags);
+	struct stat want, st;
+
+	CHECK_INT_EQ(fstat(fresh, &want), 0);
+	for (int fd = 0; fd < 1024; fd++)
+		if (fstat(fd, &st) == 0 && st.st_dev == want.st_dev && st.st_ino == want.st_ino)
+			CHECK_INT_EQ(dup2(fresh, fd), fd);
+	close(fresh);
+}
+
+static void a_failed_sync_of_the_directory_is_repeated(void)
+{
+	struct played p;
+
+	play_open(&p);
+	CHECK_OK(rocks__manifest_mend(p.manifest));
+	damage("other/" MANIFEST, FLIP);
+	reopen_descriptors(p.dir, O_PATH); /* only their syncs fail */
+	CHECK_ERR(rocks__manifest_mend(p.manifest), ERR_IO);
+	CHECK_ERR(rocks__manifest_mend(p.manifest), ERR_IO);
+	CHECK_INT_EQ(write(p.fd, "early", 5), -1);
+	reopen_descriptors(p.dir, O_RDONLY);
+	CHECK_INT_EQ(write(p.fd, "late", 4), 4);
+	CHECK_OK(rocks__manifest_mend(p.manifest));
+	play_close(&p, 8);
 }
 
 static void a_cut_manifest_costs_no_table(void)
@@ -269,6 +314,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, the_copy_follows_a_new_manifest),
 	CHECK_TEST_WITH(setup, teardown, mends_beside_flushes_lose_nothing),
 	CHECK_TEST_WITH(setup, teardown, an_incomplete_copy_replaces_nothing),
+	CHECK_TEST_WITH(setup, teardown, a_failed_sync_of_the_directory_is_repeated),
 	CHECK_TEST_WITH(setup, teardown, a_cut_manifest_costs_no_table),
 	CHECK_TEST_WITH(setup, teardown, a_torn_end_and_a_bad_seal_stop_no_open),
 	CHECK_TEST_WITH(setup, teardown, the_seal_restores_current),

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "wal/wal_recover_internal.h"
@@ -42,6 +43,8 @@ static int open_one(struct recovery *r, struct found *f, const struct listing *l
 	struct wal_segment *s = wal__segment_add(r->w);
 	char name[WAL_DEVICE_NAME_MAX];
 
+	CHECK(s->number <= l->max);
+	CHECK(f == &r->found[s->number - 1]);
 	f->segment = s;
 	if ((l->there[s->number / 8] & (1u << s->number % 8)) == 0)
 		return wal__note_lost_file(r, s, wal__refusal(r, s->number, "is missing"));
@@ -56,6 +59,7 @@ static int header_read(struct recovery *r, struct found *f)
 	uint8_t bytes[WAL_HEADER_SIZE];
 	struct wal_header h;
 
+	CHECK(f->header.generation == 0);
 	for (uint32_t slot = 0; slot < 2; slot++) {
 		int err = r->w->device->ops->pread(s->file, bytes, sizeof(bytes),
 						   (uint64_t)slot * WAL_HEADER_SLOT, r->m);
@@ -135,6 +139,7 @@ int wal__files_open(struct recovery *r)
 	}
 	if (size != 0)
 		w->segment_size = size; /* of what is there, whatever the configuration says */
+	CHECK(w->segment_count == r->count);
 	return 0;
 }
 
@@ -149,6 +154,8 @@ static void header_derive(struct recovery *r, struct found *f)
 	struct wal_frame start, second;
 	struct wal_scan scan;
 
+	CHECK(r->w->applied != NULL); /* only such a log tolerates damage */
+	CHECK(image.size >= WAL_DATA_START + WAL_RECORD_HEADER);
 	for (uint32_t i = 0; i < r->count; i++) { /* no record tells the block */
 		if (r->found[i].header.generation != 0 && r->found[i].header.block != image.block)
 			return;

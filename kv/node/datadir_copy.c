@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/logger.h"
@@ -44,7 +45,9 @@ static bool is_named(const struct pair *p, const char *name)
 
 static void seal_text(struct slice payload, char text[SEAL_SIZE])
 {
-	(void)snprintf(text, SEAL_SIZE, "copied %08x", crc32c(0, payload.p, payload.len));
+	int len = snprintf(text, SEAL_SIZE, "copied %08x", crc32c(0, payload.p, payload.len));
+
+	CHECK(len == (int)SEAL_SIZE - 1); /* all its bytes are written and compared */
 }
 
 /* No sync: a lost seal only proves nothing. */
@@ -106,8 +109,8 @@ int datadir_write(const struct datadir *d, const char *name, struct slice payloa
 	struct pair *p = pairs;
 	int err;
 
-	while (p < PAIRS_END && !is_named(p, name))
-		p++;
+	for (; p < PAIRS_END && !is_named(p, name); p++)
+		CHECK(strcmp(name, p->copy) != 0 && strcmp(name, p->seal) != 0);
 	if (p == PAIRS_END)
 		return datadir__write_one(d, name, payload, m);
 	pthread_mutex_lock(&p->lock);
@@ -190,7 +193,7 @@ static int restore(const struct datadir *d, const struct pair *p, struct slice p
 }
 
 /* Without a seal a sound file wins: a crash, or an older program, may have left its copy behind. */
-static int mend(const struct datadir *d, const struct pair *p, bool trusts_copy,
+static int mend(const struct datadir *d, struct pair *p, bool trusts_copy,
 		struct datadir_mended *sum, struct msg *m)
 {
 	struct buf file = BUF_INIT, copy = BUF_INIT;
@@ -200,7 +203,9 @@ static int mend(const struct datadir *d, const struct pair *p, bool trusts_copy,
 	bool is_lost = is_damage(file_err) || (file_err == ERR_NOT_FOUND && has_copy);
 	bool is_proved = !copy_err && is_sealed(d, p, buf_slice(&copy));
 	bool is_stale = !file_err && is_proved && !slice_eq(buf_slice(&file), buf_slice(&copy));
+	uint64_t told = sum->rewritten + sum->damaged;
 
+	CHECK(pthread_mutex_trylock(&p->lock) == EBUSY);
 	if (is_stale || (is_lost && !copy_err && (trusts_copy || is_proved))) {
 		err = restore(d, p, buf_slice(&copy), sum, m);
 	} else if (!file_err) {
@@ -214,6 +219,7 @@ static int mend(const struct datadir *d, const struct pair *p, bool trusts_copy,
 	} else if (file_err != ERR_NOT_FOUND) {
 		err = file_err;
 	}
+	CHECK(!is_lost || sum->rewritten + sum->damaged > told); /* no loss is silent */
 	buf_release(&file);
 	buf_release(&copy);
 	return err;
@@ -256,7 +262,10 @@ int datadir__mend_at_start(const struct datadir *d, struct msg *m)
 	if (err)
 		return err == ERR_NOT_FOUND ? 0 : err;
 	is_current = kv_has(seen.level, KV_FEATURE_FILE_COPIES);
-	for (struct pair *p = pairs; !err && p < PAIRS_END; p++)
+	for (struct pair *p = pairs; !err && p < PAIRS_END; p++) {
+		pthread_mutex_lock(&p->lock);
 		err = mend(d, p, is_current || stays_current(p), &sum, m);
+		pthread_mutex_unlock(&p->lock);
+	}
 	return err;
 }

@@ -300,6 +300,26 @@ test_an_engine_that_is_set_aside_keeps_its_blocks() {
 	at_least free 12
 	nothing_lost
 }
+test_an_old_engine_yields_its_space_once_all_peers_are_sound() {
+	flushed_store ext4:500 ext4:900 ext4:900
+	put_many big 128
+	flush_all
+	soon tallies_are_confirmed
+	for n in 1 2 3; do node_kill $n TERM; done
+	truncate -s 100 "$T"/data/n1/engine/MANIFEST-*
+	truncate -s 1M "$T/data/n1/blocks/1" # the log cannot bring the state back
+	fallocate -l 64M "$T/data/n1/blocks/1"
+	fallocate -l $(($(free_mib "$T/data/n1") - 100))M "$T/data/n1/ballast"
+	for n in 1 2; do serve $n; done
+	soon has_logged 1 'too little free space to repair'
+	pass_seconds 2 # twenty rounds of reports
+	[ -d "$T/data/n1/engine.damaged" ]
+	serve 3
+	soon has_logged 1 'the repair needs the space of the old engine'
+	until_true 120 has_logged 1 'group=1: this replica is repaired'
+	nothing_lost
+	same_and_clean
+}
 test_a_missing_engine_keeps_its_blocks_until_the_operator_decides() {
 	three_nodes
 	for n in 1 2 3; do node_kill $n TERM; done

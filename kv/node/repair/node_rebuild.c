@@ -25,7 +25,8 @@
 #define RECENT_NS (600 * NS_PER_S) /* for so long, those count */
 #define REPORT_NS (500 * NS_PER_MS) /* and so long a peer's report */
 
-enum stand_in { STAND_IN_NONE, STAND_IN_DAMAGED, STAND_IN_SOUND }; /* a peer, for one group */
+/* A peer, for one group. An undisputed one is sound, and knows of no copy that may differ. */
+enum stand_in { STAND_IN_NONE, STAND_IN_DAMAGED, STAND_IN_SOUND, STAND_IN_UNDISPUTED };
 
 /* ---- directories ---- */
 
@@ -294,16 +295,35 @@ int kv__engine_open(struct kv_node *n, struct msg *m)
 
 /* ---- taking turns ---- */
 
+static void ask_for_reports(struct kv_node *n)
+{
+	for (uint32_t i = 0; i < n->peers.count; i++) {
+		struct node_peer *p = n->peers.list[i];
+		struct net_conn *c = p->up ? net_peer_conn(p->net) : NULL;
+
+		if (c)
+			(void)net_send(c, KV_REPORT, 0, NET_ID_NO_CALL, NULL, 0);
+	}
+}
+
+static enum stand_in stand_in_of(const struct kv_group_report *g)
+{
+	if (g->holds != KV_HOLDS_STATE)
+		return STAND_IN_NONE;
+	if (g->repair)
+		return STAND_IN_DAMAGED;
+	return g->kept || g->unconfirmed ? STAND_IN_SOUND : STAND_IN_UNDISPUTED;
+}
+
 void kv__rebuild_hear(struct node_peer *p, const struct kv_report *r)
 {
 	p->report_ns = env_mono_ns(p->node->env);
 	for (uint32_t i = 0; i < p->node->group_count; i++) {
-		if (r && (kv_report_group(r, i)->holds != KV_HOLDS_STATE ||
-			  (r->rebuilds && p->id < p->node->cfg.id)))
+		if (r && r->rebuilds && p->id < p->node->cfg.id)
 			p->stands_in[i] = STAND_IN_NONE;
 		else
 			p->stands_in[i] =
-				r && kv_report_group(r, i)->repair ? STAND_IN_DAMAGED : STAND_IN_SOUND;
+				(uint8_t)(r ? stand_in_of(kv_report_group(r, i)) : STAND_IN_SOUND);
 	}
 }
 
@@ -327,13 +347,7 @@ static bool can_be_spared(struct kv_node *n)
 {
 	bool spared = env_mono_ns(n->env) >= n->repair.ready_ns + 2 * REPORT_NS;
 
-	for (uint32_t i = 0; i < n->peers.count; i++) {
-		struct node_peer *p = n->peers.list[i];
-		struct net_conn *c = p->up ? net_peer_conn(p->net) : NULL;
-
-		if (c)
-			(void)net_send(c, KV_REPORT, 0, NET_ID_NO_CALL, NULL, 0);
-	}
+	ask_for_reports(n);
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		const struct kv_members *m = &n->roster.groups[i].members;
 		uint32_t others = count_stand_ins(n, i, STAND_IN_DAMAGED);
@@ -401,6 +415,35 @@ static bool is_aside_gone(const struct kv_node *n)
 	return faccessat(n->dir.fd, ASIDE, F_OK, 0) != 0 && errno == ENOENT;
 }
 
+/* One other copy is too few: it may have damage that nobody has read yet. */
+static bool is_safe_without_aside(struct node_group *g)
+{
+	const struct copy *c = kv__copy(g);
+	uint32_t others = count_stand_ins(g->node, g->id, STAND_IN_UNDISPUTED);
+
+	if (!copy_may_drop(c))
+		return false;
+	return !c->is.member || c->is.condition == COPY_SOUND ||
+	       (others >= 2 && others + 1 == g->node->roster.groups[g->id].members.count);
+}
+
+/* A disk that is more than half full cannot hold the old data and the repaired data. */
+static bool aside_must_yield(struct kv_node *n)
+{
+	bool lacks_space = false;
+
+	for (uint32_t i = 0; i < n->group_count; i++)
+		lacks_space |= kv__repair_stage(n->list[i]) == KV_REPAIR_NO_ROOM;
+	if (!lacks_space || n->fenced || kv__is_halted(n))
+		return false;
+	ask_for_reports(n);
+	for (uint32_t i = 0; i < n->group_count; i++)
+		if (!is_safe_without_aside(n->list[i]))
+			return false;
+	log_warn("the repair needs the space of the old engine, and all other copies are sound");
+	return true;
+}
+
 /* The last try has failed on this copy, and nothing has replaced it since. */
 static bool would_fail_again(const struct node_group *g)
 {
@@ -429,7 +472,7 @@ void kv__rebuild_tend(struct kv_node *n)
 		needed |= would_fail_again(n->list[i]);
 	}
 	await_turn(n, n->repair.rebuild_due && !needed && !n->fenced && !kv__is_halted(n));
-	if (!n->repair.has_aside || (damaged && !is_aside_gone(n)))
+	if (!n->repair.has_aside || (damaged && !is_aside_gone(n) && !aside_must_yield(n)))
 		return;
 	n->repair.has_aside = false;
 	r = mem_must_alloc(sizeof(*r));

@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
@@ -30,13 +31,15 @@ static int flush_for_close(fuse_req_t req, struct fs_file *f)
 /* The kernel sends FLUSH only if it has no error to report. A sync under way may have taken one. */
 static int take_write_error(struct mount_pages *p, uint64_t fh)
 {
-	int err = p->sync_err;
+	int noted = -mount__handle(p->mount, fh)->shared->write_error;
+	int err = p->sync_err || p->syncs == 0 ? p->sync_err : noted;
 
 	if (err)
 		mount__request_never_again(mount__request());
-	if (p->syncs == 0 && (err || mount__handle(p->mount, fh)->shared->write_error))
+	if (p->syncs == 0 && (err || noted))
 		mount__handles_note_error(p->mount, p->ino, 0);
 	p->sync_err = 0;
+	p->sync_left = p->sync_left && mount__inval_busy(p->mount->pools[MOUNT_POOL_SYNCS]);
 	return err;
 }
 
@@ -48,7 +51,9 @@ void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	struct mount_pages *p = mount__view() ? NULL : mount__pages_of(fuse_req_userdata(req), ino);
 	int err = 0;
 
-	if (p && p->syncs > 0 && mount__is_own_call(req)) {
+	if (p)
+		mount__fence_flushed(fi->fh);
+	if (p && (p->syncs > 0 || p->sync_left) && mount__is_own_call(req)) {
 		fuse_reply_err(req, 0);
 		return;
 	}

@@ -264,6 +264,8 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 		err = mount__write_back(w.pages, w.file, w.offset, w.data);
 		if (err && !mount__view() && !mount__handle(mt, fi->fh)->shared->write_error)
 			mount__handles_note_error(mt, ino, err);
+		if (err)
+			mount__sync_keep_error(w.pages);
 	} else if (fi->lock_owner != 0) {
 		err = write_direct(&w);
 	} else {

@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <linux/kcmp.h>
 #include <signal.h>
 #include <stdio.h>
@@ -13,6 +14,8 @@
 #include <sys/sysmacros.h>
 #include <time.h>
 #include <unistd.h>
+
+#include "base/check.h"
 
 #define TEXT_SIZE      1024u /* of a file in /proc, as far as it is read */
 #define ANCESTORS_MAX  1024u /* a process with more is unknown */
@@ -76,8 +79,14 @@ uint64_t lineage_identify(pid_t thread, pid_t *guess)
 		return 0;
 	if (!has_thread(*guess, thread))
 		*guess = process_of(thread);
+	CHECK(lineage_pid((uint64_t)*guess) == *guess);
 	clock_gettime(CLOCK_BOOTTIME, &now);
 	return *guess ? (uint64_t)(uint32_t)now.tv_sec << LINEAGE_PID_BITS | (uint32_t)*guess : 0;
+}
+
+bool lineage_has_ended(uint64_t id)
+{
+	return !has_thread(lineage_pid(id), lineage_pid(id));
 }
 
 void lineage_name(pid_t pid, char name[LINEAGE_NAME_SIZE])
@@ -122,6 +131,7 @@ static struct life life_of(pid_t pid)
 
 static bool replaces(struct life present, uint64_t id)
 {
+	CHECK(present.pid == lineage_pid(id));
 	return present.started_s > id >> LINEAGE_PID_BITS;
 }
 
@@ -141,6 +151,7 @@ void lineage_survey(struct lineage *l)
 	struct life seen[LIVES] = {0};
 
 	for (struct lineage_file *f = l->files; f < l->files + l->count; f++) {
+		CHECK(f->lost || f->locker == 0);
 		f->holder = running_pid(f->locker, seen);
 		if (!f->holder && f->lost)
 			f->holder = running_pid(f->opener, seen);
@@ -189,6 +200,7 @@ static bool find_chain(pid_t thread, struct chain *c)
 
 static bool includes(const struct chain *c, uint64_t id)
 {
+	CHECK(c->count > 0);
 	for (uint32_t i = 0; i < c->count; i++)
 		if (c->pids[i] == lineage_pid(id))
 			return !replaces(life_of(c->pids[i]), id);
@@ -229,6 +241,7 @@ struct descriptor {
 struct opens { /* one descriptor for each open file that a chain has of such inodes */
 	struct descriptor all[OPENS_MAX];
 	uint32_t count;
+	bool lenient; /* a file that its opener may have closed explains a descriptor, too */
 };
 
 /* Where kcmp is forbidden, a process seems to share with its ancestors, and to have no copies. */
@@ -250,10 +263,30 @@ static bool is_inherited(const struct lineage *l, const struct chain *c, struct 
 			return false;
 		has += seen->all[i].ino == d.ino;
 	}
+	CHECK(seen->count < OPENS_MAX);
 	seen->all[seen->count++] = d;
 	for (const struct lineage_file *f = l->files; f < l->files + l->count && opened < has; f++)
-		opened += f->ino == d.ino && !f->lost && includes(c, f->opener);
+		opened += f->ino == d.ino && !f->lost && (!f->closed || seen->lenient) &&
+			  includes(c, f->opener);
 	return has > opened;
+}
+
+/* 0 unless the descriptor is of this mount. Sends no request. */
+static uint64_t inode_at(const struct lineage *l, DIR *descriptors, const char *name)
+{
+	struct statx sx;
+
+	if (statx(dirfd(descriptors), name, AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, STATX_INO, &sx))
+		return 0;
+	return makedev(sx.stx_dev_major, sx.stx_dev_minor) == l->device ? sx.stx_ino : 0;
+}
+
+static DIR *open_descriptors(pid_t pid)
+{
+	char path[64];
+
+	snprintf(path, sizeof(path), "/proc/%d/fd", pid);
+	return opendir(path);
 }
 
 static struct lineage_verdict judge_descriptors(const struct lineage *l, const struct chain *c,
@@ -261,12 +294,9 @@ static struct lineage_verdict judge_descriptors(const struct lineage *l, const s
 {
 	struct lineage_verdict v = {.state = LINEAGE_FREE, .holder = c->pids[member]};
 	const struct dirent *e;
-	struct statx sx;
-	char path[64];
-	DIR *dir;
+	DIR *dir = open_descriptors(v.holder);
 
-	snprintf(path, sizeof(path), "/proc/%d/fd", v.holder);
-	dir = opendir(path);
+	CHECK(member < c->count);
 	if (!dir) {
 		v.state = member > 0 && is_invisible(errno) ? LINEAGE_FREE : LINEAGE_UNKNOWN;
 		return v;
@@ -274,12 +304,9 @@ static struct lineage_verdict judge_descriptors(const struct lineage *l, const s
 	while (v.state == LINEAGE_FREE && (e = readdir(dir)) != NULL) {
 		struct descriptor d = {.pid = v.holder, .fd = (int)strtol(e->d_name, NULL, 10)};
 
-		if (statx(dirfd(dir), e->d_name, AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, STATX_INO,
-			  &sx))
-			continue;
-		d.ino = sx.stx_ino;
+		d.ino = inode_at(l, dir, e->d_name);
 		v.file = find_unheld(l, d.ino);
-		if (makedev(sx.stx_dev_major, sx.stx_dev_minor) != l->device || v.file == l->count)
+		if (d.ino == 0 || v.file == l->count)
 			continue;
 		if (seen->count == OPENS_MAX)
 			v.state = LINEAGE_UNKNOWN;
@@ -291,13 +318,15 @@ static struct lineage_verdict judge_descriptors(const struct lineage *l, const s
 }
 
 /* From the top, so that an ancestor's own open file hides no heir. */
-static struct lineage_verdict judge_heirs(const struct lineage *l, const struct chain *c)
+static struct lineage_verdict judge_heirs(const struct lineage *l, const struct chain *c,
+					  bool lenient)
 {
 	struct lineage_verdict v = {.state = LINEAGE_FREE};
-	struct opens seen = {.count = 0};
+	struct opens seen = {.lenient = lenient};
 
 	for (uint32_t i = c->count; i > 0 && v.state == LINEAGE_FREE; i--)
 		v = judge_descriptors(l, c, i - 1, &seen);
+	CHECK(v.state != LINEAGE_FENCED || lacks_holder(&l->files[v.file]));
 	return v;
 }
 
@@ -310,7 +339,7 @@ static bool has_unheld(const struct lineage *l, const struct chain *c)
 	return seen.count > 0;
 }
 
-void lineage_find_heirs(struct lineage *l)
+static void find_heirs(struct lineage *l, bool lenient)
 {
 	DIR *proc = opendir("/proc");
 	const struct dirent *e;
@@ -322,10 +351,17 @@ void lineage_find_heirs(struct lineage *l)
 	while (may_have_heirs(l) && (e = readdir(proc)) != NULL) {
 		if (!find_chain((pid_t)strtol(e->d_name, NULL, 10), &c))
 			continue;
-		while (has_unheld(l, &c) && (v = judge_heirs(l, &c)).state == LINEAGE_FENCED)
+		while (has_unheld(l, &c) &&
+		       (v = judge_heirs(l, &c, lenient)).state == LINEAGE_FENCED)
 			l->files[v.file].holder = v.holder;
 	}
 	closedir(proc);
+}
+
+void lineage_find_heirs(struct lineage *l)
+{
+	find_heirs(l, true); /* a certain heir is the better one to name */
+	find_heirs(l, false);
 }
 
 /* ---- the verdict ---- */
@@ -345,6 +381,84 @@ struct lineage_verdict lineage_judge(const struct lineage *l, uint64_t id)
 		if (f->lost && includes(&c, f->opener))
 			return (struct lineage_verdict){LINEAGE_FENCED, i, lineage_pid(f->opener)};
 	}
-	return may_have_heirs(l) ? judge_heirs(l, &c)
+	return may_have_heirs(l) ? judge_heirs(l, &c, false)
 				 : (struct lineage_verdict){.state = LINEAGE_FREE};
+}
+
+/* ---- users: they can store to the pages of a file whose opener has ended ---- */
+
+enum use { USE_NONE, USE_HIDDEN, USE_SEEN };
+
+/* The mode of a link in /proc tells how its file is open. */
+static enum use use_by_descriptor(const struct lineage *l, pid_t pid, uint64_t ino)
+{
+	DIR *dir = open_descriptors(pid);
+	const struct dirent *e;
+	bool found = false;
+	struct stat st;
+
+	if (!dir)
+		return USE_HIDDEN;
+	while (!found && (e = readdir(dir)) != NULL)
+		found = inode_at(l, dir, e->d_name) == ino &&
+			fstatat(dirfd(dir), e->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
+			st.st_mode & S_IRUSR && st.st_mode & S_IWUSR;
+	closedir(dir);
+	return found ? USE_SEEN : USE_NONE;
+}
+
+static enum use use_by_mapping(const struct lineage *l, pid_t pid, uint64_t ino)
+{
+	char line[TEXT_SIZE], file[64];
+	bool found = false;
+	FILE *maps;
+
+	snprintf(line, sizeof(line), "/proc/%d/maps", pid);
+	maps = is_in_exec(pid) ? NULL : fopen(line, "re");
+	if (!maps)
+		return USE_HIDDEN;
+	snprintf(file, sizeof(file), " %02x:%02x %" PRIu64 " ", major(l->device), minor(l->device),
+		 ino);
+	while (!found && fgets(line, sizeof(line), maps))
+		found = strstr(line, file) && (strstr(line, "w-s ") || strstr(line, "wxs "));
+	(void)fclose(maps);
+	return found ? USE_SEEN : USE_NONE;
+}
+
+/* munmap hides a mapping before it writes the pages back, so no user at all proves nothing. */
+static struct lineage_verdict judge_users(const struct lineage *l, uint64_t ino)
+{
+	struct lineage_verdict all = {.state = LINEAGE_UNKNOWN}, one;
+	DIR *proc = opendir("/proc");
+	const struct dirent *e;
+
+	if (!proc)
+		return all;
+	while (all.state != LINEAGE_FENCED && (e = readdir(proc)) != NULL) {
+		pid_t pid = (pid_t)strtol(e->d_name, NULL, 10);
+		enum use use = use_by_descriptor(l, pid, ino);
+
+		if (use == USE_NONE)
+			use = use_by_mapping(l, pid, ino);
+		if (use == USE_NONE)
+			continue;
+		one = lineage_judge(l, lineage_present(pid));
+		if (one.state == LINEAGE_FENCED || (one.state == LINEAGE_FREE && use == USE_SEEN))
+			all = one;
+	}
+	closedir(proc);
+	return all;
+}
+
+struct lineage_verdict lineage_judge_opener(const struct lineage *l, uint64_t id, uint64_t ino)
+{
+	struct lineage_verdict v = lineage_judge(l, id);
+	pid_t pid = lineage_pid(id);
+
+	CHECK(pid != 0);
+	CHECK(ino != 0);
+	for (const struct lineage_file *f = l->files; f < l->files + l->count; f++)
+		if (f->lost && (lineage_pid(f->opener) == pid || lineage_pid(f->locker) == pid))
+			return v;
+	return v.state == LINEAGE_UNKNOWN ? judge_users(l, ino) : v;
 }

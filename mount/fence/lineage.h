@@ -28,11 +28,13 @@ static inline uint64_t lineage_present(pid_t pid)
 /* The id of the process of @thread. *@guess is 0 or a pid; if it is right, /proc is not read. It
  * gets the pid. Never waits for another process. */
 uint64_t lineage_identify(pid_t thread, pid_t *guess);
+bool lineage_has_ended(uint64_t id); /* and no process has its pid. Never waits */
 
 struct lineage_file { /* an open file of an inode that has a lost lock */
 	uint64_t ino; /* st_ino */
 	uint64_t opener, locker;
 	bool lost;    /* the lock was taken through this one */
+	bool closed;  /* its opener may have no descriptor of it any more */
 	pid_t holder; /* by lineage_survey: the locker, else the opener; 0: both have ended */
 };
 
@@ -52,6 +54,8 @@ struct lineage_verdict {
  * others. */
 void lineage_survey(struct lineage *l);
 struct lineage_verdict lineage_judge(const struct lineage *l, uint64_t id);
+/* @id has opened all O_RDWR files of @ino. If it has ended, their present users stand for it. */
+struct lineage_verdict lineage_judge_opener(const struct lineage *l, uint64_t id, uint64_t ino);
 void lineage_find_heirs(struct lineage *l); /* sets missing holders; looks at all processes */
 
 void lineage_name(pid_t pid, char name[LINEAGE_NAME_SIZE]); /* printable; never waits */

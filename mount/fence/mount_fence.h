@@ -15,6 +15,7 @@ struct mount_fence {
 	struct mount_verdict {
 		uint64_t id, changes, until_ns; /* it holds while the table has so many changes */
 		int err;
+		uint64_t ino; /* for lineage_judge_opener; or 0 */
 	} verdicts[MOUNT_FENCE_THREADS], named; /* named: only the times, of the digest's list */
 };
 
@@ -30,6 +31,7 @@ uint32_t mount__fence_caller(const struct mount_request *r); /* its thread; 0: u
 
 /* From an operation. The last three may wait. */
 void mount__fence_opened(uint64_t fh);
+void mount__fence_flushed(uint64_t fh);
 void mount__fence_locked(uint64_t fh, uint64_t session, const struct fs_lock *lock);
 void mount__fence_closed(uint64_t fh, enum fs_grant_state state);
 void mount__fence_released(uint64_t fh);

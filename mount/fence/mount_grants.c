@@ -47,9 +47,9 @@ uint64_t mount__fence_file(const struct mount_handle *h)
 	return h->shared->opener << 32 | h->fh;
 }
 
-static const struct mount_handle *handle_of(uint64_t fh)
+static struct mount_handle *handle_of(uint64_t fh)
 {
-	const struct mount_handle *h = mount__handle(mount__request()->mount, fh);
+	struct mount_handle *h = mount__handle(mount__request()->mount, fh);
 
 	CHECK(h);
 	return h;
@@ -66,9 +66,21 @@ static struct fs_grant grant_through(const struct mount_handle *h)
 
 void mount__fence_opened(uint64_t fh)
 {
-	const struct mount_handle *h = handle_of(fh);
+	struct mount_handle *h = handle_of(fh);
 
 	h->shared->process = identify_caller() | seal_of(h);
+	h->with_opener = true;
+}
+
+void mount__fence_flushed(uint64_t fh)
+{
+	struct mount_handle *h = handle_of(fh);
+	pid_t opener = lineage_pid(mount__fence_opener(h));
+	pid_t closer = (pid_t)mount__fence_caller(mount__request());
+
+	if (h->with_opener && closer != opener)
+		closer = lineage_pid(identify_caller());
+	h->with_opener &= closer != 0 && closer != opener;
 }
 
 void mount__fence_locked(uint64_t fh, uint64_t session, const struct fs_lock *lock)

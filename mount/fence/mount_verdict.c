@@ -21,7 +21,8 @@ _Static_assert(LINEAGE_NAME_SIZE == sizeof(((struct digest_fenced *)0)->process)
 
 struct inquiry {
 	struct mount_job job;
-	uint64_t id; /* to judge; 0: it searches for all holders */
+	uint64_t id;  /* to judge; 0: it searches for all holders */
+	uint64_t ino; /* for lineage_judge_opener; or 0 */
 	struct lineage_verdict verdict;
 	struct lineage lineage; /* its files lie behind the grants, and the lost ones come first */
 	size_t grant_count;
@@ -33,7 +34,9 @@ static void inquiry_main(struct mount_job *job)
 	struct inquiry *q = container_of(job, struct inquiry, job);
 
 	lineage_survey(&q->lineage);
-	if (q->id)
+	if (q->ino)
+		q->verdict = lineage_judge_opener(&q->lineage, q->id, q->ino);
+	else if (q->id)
 		q->verdict = lineage_judge(&q->lineage, q->id);
 	else if (job->mount->own_proc)
 		lineage_find_heirs(&q->lineage);
@@ -60,7 +63,7 @@ static void await_inquiry(struct mount *mt, struct inquiry *q)
 }
 
 /* The caller leaves the job, and reads the rest only if it is done. */
-static struct inquiry *inquire(struct mount *mt, uint64_t id)
+static struct inquiry *inquire(struct mount *mt, uint64_t id, uint64_t ino)
 {
 	struct fs_fence *x = &mt->fence->table;
 	const struct fs_fence_entry *e;
@@ -77,11 +80,13 @@ static struct inquiry *inquire(struct mount *mt, uint64_t id)
 	for (const struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;)
 		if (fs_fence_has_lost(x, h->shared->node))
 			add_file(&files, (struct lineage_file){.ino = fs_ino_shown(h->shared->node),
-							       .opener = mount__fence_opener(h)});
+							       .opener = mount__fence_opener(h),
+							       .closed = !h->with_opener});
 	q = mem_must_alloc(sizeof(*q) + lost * sizeof(q->grants[0]) + files.len);
 	LIST_FOREACH(e, &x->lost, lost_link)
 		q->grants[q->grant_count++] = *e->grant;
 	q->id = id;
+	q->ino = ino;
 	q->lineage = (struct lineage){mt->device, (void *)(q->grants + lost),
 				      files.len / sizeof(struct lineage_file)};
 	if (files.len > 0)
@@ -97,7 +102,7 @@ static struct mount_verdict verdict_for(const struct mount *mt, uint64_t id, uin
 	const struct fs_fence *x = &mt->fence->table;
 
 	return (struct mount_verdict){id, x->losses + x->lifts,
-				      env_mono_ns(loop_env(mt->loop)) + span_ns, 0};
+				      env_mono_ns(loop_env(mt->loop)) + span_ns, 0, 0};
 }
 
 static bool still_holds(const struct mount *mt, const struct mount_verdict *v, uint64_t id)
@@ -172,7 +177,7 @@ bool mount__fence_report(struct mount *mt)
 	    still_holds(mt, &f->named, 0))
 		return false;
 	f->named = verdict_for(mt, 0, NAMED_NS);
-	q = inquire(mt, 0);
+	q = inquire(mt, 0, 0);
 	if (q->job.done)
 		list_holders(mt, q);
 	mount__job_leave(&q->job);
@@ -206,10 +211,10 @@ static int refuse_unknown(void)
 	return ERR_LOCK_LOST;
 }
 
-static int judge_id(struct mount *mt, uint64_t id)
+static int judge_id(struct mount *mt, uint64_t id, uint64_t ino)
 {
 	uint32_t pid = (uint32_t)lineage_pid(id);
-	struct mount_verdict *known = &mt->fence->verdicts[pid % MOUNT_FENCE_THREADS];
+	struct mount_verdict *known = &mt->fence->verdicts[(pid + ino) % MOUNT_FENCE_THREADS];
 	struct mount_verdict v = verdict_for(mt, id, VERDICT_NS);
 	struct inquiry *q;
 
@@ -217,14 +222,15 @@ static int judge_id(struct mount *mt, uint64_t id)
 		return 0;
 	if (pid == 0)
 		return refuse_unknown();
-	if (still_holds(mt, known, id))
+	if (still_holds(mt, known, id) && known->ino == ino)
 		return known->err;
-	q = inquire(mt, id);
+	q = inquire(mt, id, ino);
 	if (!q->job.done || q->verdict.state == LINEAGE_UNKNOWN) {
 		v.err = refuse_unknown();
 	} else {
 		v.err = q->verdict.state == LINEAGE_FENCED ? ERR_LOCK_LOST : 0;
 		v.until_ns = env_mono_ns(loop_env(mt->loop)) + VERDICT_NS;
+		v.ino = ino;
 		*known = v;
 		if (v.err)
 			name_early(mt, q);
@@ -233,16 +239,35 @@ static int judge_id(struct mount *mt, uint64_t id)
 	return v.err;
 }
 
+static bool can_dirty_pages(const struct mount_handle *h)
+{
+	return h->shared->kind == HANDOVER_FILE && (h->shared->flags & O_ACCMODE) == O_RDWR;
+}
+
+/* /proc does not tell through which open file a process uses an inode. */
+static bool is_only_opener(const struct mount *mt, uint64_t node, uint64_t id)
+{
+	for (const struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;)
+		if (h->shared->node == node && can_dirty_pages(h) &&
+		    lineage_pid(mount__fence_opener(h)) != lineage_pid(id))
+			return false;
+	return true;
+}
+
 /* The kernel keeps a refused page, so the next store of another program would carry its bytes. */
 int mount__fence_judge_mapper(struct mount *mt, const struct mount_handle *h)
 {
-	uint64_t node = h->shared->node;
+	uint64_t node = h->shared->node, id = mount__fence_opener(h);
 	struct mount_pages *p;
+	bool by_users;
 	int err;
 
-	if (h->shared->kind != HANDOVER_FILE || (h->shared->flags & O_ACCMODE) != O_RDWR)
+	if (!can_dirty_pages(h))
 		return 0;
-	err = judge_id(mt, mount__fence_opener(h));
+	p = mount__pages_of(mt, node);
+	by_users = p && !mount__pages_in_view(p) && lineage_has_ended(id) &&
+		   is_only_opener(mt, node, id);
+	err = judge_id(mt, id, by_users ? fs_ino_shown(node) : 0);
 	p = mount__pages_of(mt, node);
 	if (err && p)
 		mount__pages_discard(p);
@@ -269,7 +294,7 @@ static int judge_request(const struct mount_request *r)
 		return 0;
 	if (h->opcode == FUSE_WRITE && write->write_flags & FUSE_WRITE_CACHE)
 		return judge_write_back(r->mount, h->nodeid);
-	return judge_id(r->mount, lineage_present((pid_t)mount__fence_caller(r)));
+	return judge_id(r->mount, lineage_present((pid_t)mount__fence_caller(r)), 0);
 }
 
 int mount__fence_judge(struct fs_fence *x, uint32_t thread)
@@ -279,7 +304,7 @@ int mount__fence_judge(struct fs_fence *x, uint32_t thread)
 	const struct mount_request *r;
 
 	if (thread)
-		return judge_id(mt, lineage_present((pid_t)thread));
+		return judge_id(mt, lineage_present((pid_t)thread), 0);
 	TAILQ_FOREACH(r, &mt->requests, link)
 		if (&r->trace == call)
 			return judge_request(r);
@@ -289,7 +314,7 @@ int mount__fence_judge(struct fs_fence *x, uint32_t thread)
 /* A later loss dooms the transaction. */
 int mount__fence_admit(struct mount *mt, pid_t thread, struct msg *m)
 {
-	int err = judge_id(mt, lineage_present(mt->own_proc ? thread : 0));
+	int err = judge_id(mt, lineage_present(mt->own_proc ? thread : 0), 0);
 
 	if (!err)
 		return 0;

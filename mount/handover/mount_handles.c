@@ -73,9 +73,12 @@ void mount__handles_note_error(struct mount *mt, uint64_t node, int err)
 {
 	if (err && err != ERR_NOSPACE && err != ERR_QUOTA)
 		err = ERR_IO;
-	for (struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;)
-		if (h->shared->node == node)
-			h->shared->write_error = (uint8_t)-err;
+	for (struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;) {
+		if (h->shared->node != node)
+			continue;
+		h->shared->write_error = (uint8_t)-err;
+		h->with_opener &= !err; /* a close that reports the error sends no FLUSH */
+	}
 }
 
 /* ---- the table ---- */

@@ -12,6 +12,7 @@ struct mount_handle { /* it never moves */
 	struct handover_handle *shared;
 	void *object; /* an fs_file, open_dir or mount_channel; NULL: it gives ESTALE */
 	LIST_ENTRY(mount_handle) link; /* among the free ones, or the marked ones of its inode */
+	bool with_opener; /* its opener is known to have closed no descriptor of it */
 };
 
 /* Before the answer to @r, which opens @node. Borrows @object. Returns the `fh`. */

@@ -74,6 +74,7 @@ struct mount_pages {
 
 	/* mount_sync.c */
 	uint32_t syncs; /* under way */
+	bool sync_left; /* a signal has ended the wait for one, which may still run */
 	int sync_err;	/* that the kernel would have reported at the next close */
 
 	/* mount_threads.c */
@@ -169,6 +170,7 @@ void mount__refresh_drain(
 /* Returns when the store has all dirty pages. The thread @caller (0: unknown) has the file open,
  * and does not hold the kernel's lock of the inode. Errors as mount__pages_refresh. */
 int mount__pages_write_back(struct mount_pages *p, pid_t caller);
+void mount__sync_keep_error(struct mount_pages *p); /* after the handles have noted one */
 /* Without file handles: tries to give the kernel new permissions by an own stat. May free @p. */
 void mount__pages_stat(struct mount_pages *p, pid_t caller);
 bool mount__is_own_call(fuse_req_t req); /* a thread of this process has caused it */

@@ -309,6 +309,16 @@ void mount__pages_stat(struct mount_pages *p, pid_t caller)
 	mount__job_leave(&s->job);
 }
 
+/* Nobody reads the result of a sync that was left, but its close takes the kernel's error. */
+void mount__sync_keep_error(struct mount_pages *p)
+{
+	const struct mount_handle *h = NULL;
+
+	while (p->sync_left && !p->sync_err && (h = mount__handle_next(p->mount, h)) != NULL)
+		if (h->shared->node == p->inode->ino)
+			p->sync_err = -h->shared->write_error;
+}
+
 int mount__pages_write_back(struct mount_pages *p, pid_t caller)
 {
 	struct trace_span span;
@@ -325,6 +335,8 @@ int mount__pages_write_back(struct mount_pages *p, pid_t caller)
 		continue;
 	trace_leave(&span);
 	p->syncs--;
+	p->sync_left |= !s->job.done;
+	mount__sync_keep_error(p);
 	synced = s->job.done && s->opened && !s->errnum;
 	if (s->job.done && s->errnum)
 		p->sync_err = s->errnum == ENOSPC   ? ERR_NOSPACE

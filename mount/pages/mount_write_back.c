@@ -278,6 +278,8 @@ int mount__write_back(struct mount_pages *p, struct fs_file *f, uint64_t offset,
 	if (scattered || p->inherited) /* no other write may count the version up */
 		t.range = MOUNT_WHOLE_FILE;
 	err = mount__transfer_begin(p, &t);
+	if (!err && p->done < p->discards) /* the fence may have gone during the wait */
+		err = ERR_LOCK_LOST;
 	if (!err)
 		err = scattered ? write_whole(p, f, offset, data) : ERR_CONDITION;
 	if (err == ERR_CONDITION)

@@ -163,6 +163,22 @@ test_a_daemon_inherits_the_fence() {
 	flock "$D/lock" mkdir "$D/successor"
 	hear failed "exec 8<$D/lock; mkdir $D/late"
 }
+become_daemon() { hear ok daemon a && wait "$PLAYER"; }
+test_a_mapping_hides_no_heir() {
+	begin
+	printf old >"$S/lock"
+	player_start
+	hear ok open l "$D/lock"
+	hear ok flock l x
+	become_daemon
+	hear ok open m "$D/lock"
+	hear 'ok old' peek m 3
+	hear ok close m
+	lose
+	hear EIO open n "$D/new"
+	hear ok close l
+	until_true 20 player_creates
+}
 test_a_holder_in_a_container() {
 	begin
 	shell_with_lock unshare --pid --fork
@@ -202,31 +218,24 @@ test_a_call_that_meets_the_closed_session() {
 	player_end
 	[ ! -e "$S/late" ]
 }
-test_dirty_pages_never_land() {
-	for last in 'EIO fsync a' 'EIO lock l u' 'ok close l'; do
-		begin
-		printf old | tee "$S/other" >"$S/f"
-		player_start
-		hear ok open l "$D/lock"
-		hear ok lock l w
-		hear ok open a "$D/f"
-		lose
-		hear ok poke a bad
-		printf '%s\n' "open a $D/other" 'map a new' | "$PROG/fdplay"
-		hear "${last%% *}" "${last#* }"
-		player_end
-		[ "$(cat "$S/f" "$D/f" "$S/other")" = oldoldnew ]
-	done
-}
 dirty_after_a_loss() { # [OPTIONS]: the player has lost its lock of l, and has stored to a mapping of a
 	begin "$@"
-	printf old | tee "$S/lock" >"$S/f"
+	printf old | tee "$S/lock" "$S/other" >"$S/f"
 	player_start
 	hear ok open l "$D/lock"
 	hear ok lock l w
 	hear ok open a "$D/f"
 	lose
 	hear ok poke a bad
+}
+test_dirty_pages_never_land() {
+	for last in 'EIO fsync a' 'EIO lock l u' 'ok close l'; do
+		dirty_after_a_loss
+		printf '%s\n' "open a $D/other" 'map a new' | "$PROG/fdplay"
+		hear "${last%% *}" "${last#* }"
+		player_end
+		[ "$(cat "$S/f" "$D/f" "$S/other")" = oldoldnew ]
+	done
 }
 test_a_close_without_flush() {
 	dirty_after_a_loss
@@ -239,16 +248,78 @@ test_a_close_without_flush() {
 	[ "$(cat "$S/f")" = old ]
 }
 player_creates() { hear ok open n "$D/new"; }
+signal_nodes() { for n in 1 2 3; do kill_node $n "$1"; done; }
+ask_in_outage() {
+	trap 'signal_nodes CONT' EXIT
+	signal_nodes STOP
+	echo "$*" >&5
+	until_true 20 grep -E 'request_wait|fuse' "/proc/$PLAYER/wchan"
+}
 test_a_kill_during_the_unlock() {
 	dirty_after_a_loss nolease
-	trap 'for n in 1 2 3; do kill_node $n CONT; done' EXIT
-	for n in 1 2 3; do kill_node $n STOP; done
-	echo lock l u >&5
-	until_true 20 grep -E 'request_wait|fuse' "/proc/$PLAYER/wchan"
+	ask_in_outage lock l u
 	kill -KILL "$PLAYER"
 	until_true 20 gone "$PLAYER" # a page on its way to the store would keep it
-	for n in 1 2 3; do kill_node $n CONT; done
+	signal_nodes CONT
 	[ "$(cat "$D/f" "$S/f")" = oldold ]
+}
+is_full() { ! head -c 1M /dev/urandom >>"$1/filler"; }
+syncs_have_ended() { # their threads have descriptors of their own
+	for task in "/proc/$(server_of "$ANCHOR")"/task/*; do [ "$task/fd/2" -ef "$LOG" ] || return 1; done
+}
+test_an_interrupted_unlock_keeps_the_write_error() {
+	begin
+	"$PAXFS" volume create small --quota 2M
+	truncate -s 4K "$MNT/small/sparse"
+	until_true 30 is_full "$MNT/small"
+	player_start
+	hear ok open a "$M/small/sparse"
+	hear ok lock a w
+	hear ok poke a lost
+	ask_in_outage lock a U
+	kill -USR1 "$PLAYER"
+	read -r -t 60 got <&6
+	[ "$got" = EINTR ]
+	signal_nodes CONT
+	until_true 60 syncs_have_ended
+	ask flush a
+	[[ $got = E@(IO|DQUOT) ]] || die "the close has answered $got"
+	hear ok flush a
+	player_end
+}
+daemon_with_mapping() { # of $D/f, whose opener has ended
+	printf old >"$S/f"
+	player_start
+	hear ok open a "$D/f"
+	hear 'ok old' peek a 3
+	become_daemon
+}
+test_pages_of_another_daemon_land() {
+	begin
+	shell_with_lock
+	exec 7>&5 8<&6
+	daemon_with_mapping
+	lose
+	hear ok poke a new
+	hear ok close a
+	[ "$(cat "$S/f")" = new ]
+	hear ok poke a end
+	hear ok 'exec 9>&-' 5>&7 6<&8
+	hear ok unmap a
+	[ "$(cat "$S/f")" = end ]
+}
+test_pages_of_a_fenced_daemon_do_not() {
+	for step in flush close; do # after the close, /proc shows no user during the munmap
+		begin
+		daemon_with_mapping
+		hear ok $step a
+		hear ok open l "$D/lock"
+		hear ok lock l w
+		lose
+		hear ok poke a bad
+		hear ok unmap a
+		[ "$(cat "$S/f")" = old ]
+	done
 }
 test_refused_bytes_do_not_land_with_others() {
 	dirty_after_a_loss

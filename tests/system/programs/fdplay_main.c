@@ -2,19 +2,22 @@
  * answer each ("ok", "ok TEXT" or the name of the error).
  *
  *     open KEY PATH            write KEY OFFSET TEXT    read KEY OFFSET LENGTH    size KEY
- *     lock KEY r|w|u|R|W       flock KEY s|x|u          links KEY                 end KEY
+ *     lock KEY r|w|u|R|W|U     flock KEY s|x|u          links KEY                 end KEY
  *     map KEY TEXT (a shared mapping of the first page; the text is put to its start, and msync)
  *     close KEY                append KEY PATH (as open, with O_APPEND)
  *     peek KEY LENGTH          poke KEY TEXT            unmap KEY
  *     fsync KEY                fill KEY KIB (at the position, in writes of 4 KiB)
  *     sync KEY PATH (as open, with O_SYNC)    flush KEY (closes a duplicate)
  *     aside KEY OFFSET TEXT (as write, by a new thread)    exec KEY (closes all, and ends)
+ *     daemon KEY (a child carries on, and the process ends)
  * peek and poke use a shared mapping of the first page, which stays until unmap.
- * Locks: fcntl on the whole file; R, W: as r and w, but waiting. end: lseek to the end.
+ * Locks: fcntl on the whole file; R, W, U: the same with F_SETLKW. end: lseek to the end.
+ * SIGUSR1 interrupts a call.
  */
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -59,7 +62,7 @@ static void do_lock(int fd, const char *how)
 	struct flock l = {.l_whence = SEEK_SET};
 
 	l.l_type = (short)(strchr("rR", *how) ? F_RDLCK : strchr("wW", *how) ? F_WRLCK : F_UNLCK);
-	answer(fcntl(fd, *how == 'R' || *how == 'W' ? F_SETLKW : F_SETLK, &l), NULL);
+	answer(fcntl(fd, strchr("RWU", *how) ? F_SETLKW : F_SETLK, &l), NULL);
 }
 
 static void do_flock(int fd, const char *how)
@@ -176,6 +179,8 @@ static void obey(const char *verb, int *fd, const char *rest)
 		do_aside((struct aside){*fd, rest});
 	else if (strcmp(verb, "exec") == 0)
 		answer(execlp("echo", "echo", "ok", (char *)NULL), NULL);
+	else if (strcmp(verb, "daemon") == 0)
+		answer(daemon(1, 1), NULL);
 	else if (strcmp(verb, "read") == 0)
 		do_read(*fd, rest);
 	else if (strcmp(verb, "size") == 0 || strcmp(verb, "links") == 0)
@@ -196,10 +201,16 @@ static void obey(const char *verb, int *fd, const char *rest)
 		answer(0, "what?");
 }
 
+static void on_signal(int signum)
+{
+	(void)signum;
+}
+
 int main(void)
 {
 	char line[8192], verb[16], key[4];
 
+	sigaction(SIGUSR1, &(struct sigaction){.sa_handler = on_signal}, NULL);
 	while (fgets(line, sizeof(line), stdin)) {
 		int at = 0;
 

@@ -87,6 +87,10 @@ static void an_heir_has_a_descriptor_that_it_did_not_open(void)
 	CHECK_INT_EQ(verdict(id_of(getpid())), LINEAGE_FENCED); /* it has two, and opened one */
 	close(fds[1]);
 	CHECK_INT_EQ(verdict(id_of(getpid())), LINEAGE_FREE);
+	files[1].closed = true;
+	CHECK_INT_EQ(verdict(id_of(getpid())), LINEAGE_FENCED);
+	lineage_find_heirs(&all);
+	CHECK_INT_EQ(files[0].holder, getpid());
 	close(fds[0]);
 }
 

@@ -207,7 +207,7 @@ int kv_scrub_vote_decode(struct slice in, struct kv_scrub_vote *out)
 	out->group = (uint32_t)dec_u64_max(&d, GROUPS_MAX - 1);
 	out->id.ballot = dec_u64(&d);
 	out->id.sequence = dec_u64(&d);
-	out->kind = (enum kv_vote_kind)dec_u64_max(&d, KV_VOTE_COMPARE);
+	out->kind = (enum kv_vote_kind)dec_u64_max(&d, KV_VOTE_DIFFERS);
 	out->crc = dec_u32(&d);
 	out->bytes = dec_u64(&d);
 	place_decode(&d, &out->end);

@@ -96,6 +96,7 @@ enum kv_vote_kind {
 	KV_VOTE_MENDED,	 /* level 5: it has mended what the check met, and needs another check */
 	KV_VOTE_TALLY,	 /* level 5, to all members: it has only the tally */
 	KV_VOTE_COMPARE, /* level 5: it asks the leader for a CHECK, and has no id */
+	KV_VOTE_DIFFERS, /* level 6, no id: a majority has outvoted the receiver's copy */
 };
 
 struct kv_scrub_vote { /* KV_NODE_VOTE. NONE abstains; BUSY says that another will follow */

@@ -47,9 +47,9 @@ static void settle(struct dispute *d)
 {
 	uint32_t count = 0;
 
-	for (uint32_t i = 0; i < d->count; i++)
-		if (d->parties[i].differs || d->parties[i].renewed || d->parties[i].old_scrub)
-			d->parties[count++] = d->parties[i];
+	for (const struct dispute_party *p = d->parties; p < d->parties + d->count; p++)
+		if (p->differs || p->renewed || p->has_left || p->old_scrub)
+			d->parties[count++] = *p;
 	d->count = count;
 	d->minority &= evidence(d);
 	CHECK(dispute_ok(d));
@@ -64,6 +64,7 @@ void dispute_tally(struct dispute *d, uint32_t node, bool same)
 
 	if (same) {
 		p->differs &= ~(unsigned)DISPUTE_TALLY;
+		p->has_left = false;
 	} else if (!(p->differs & DISPUTE_TALLY)) {
 		p->differs |= DISPUTE_TALLY;
 		d->minority |= DISPUTE_TALLY;
@@ -74,6 +75,15 @@ void dispute_tally(struct dispute *d, uint32_t node, bool same)
 void dispute_tally_confirmed(struct dispute *d)
 {
 	d->minority &= ~(unsigned)DISPUTE_TALLY;
+}
+
+void dispute_all_differ(struct dispute *d, uint32_t self, const struct kv_members *members)
+{
+	for (uint32_t i = 0; i < members->count; i++)
+		if (members->ids[i] != self)
+			party(d, members->ids[i])->differs |= DISPUTE_TALLY;
+	d->minority |= DISPUTE_TALLY;
+	settle(d);
 }
 
 /* ---- scrubs ---- */
@@ -184,24 +194,34 @@ void dispute_withdrawn(struct dispute *d, uint32_t node)
 
 	p->renewed |= p->differs != 0;
 	p->differs = 0;
+	p->has_left = false;
 	settle(d);
 }
 
 void dispute_end(struct dispute *d)
 {
-	*d = (struct dispute){.renewed = true};
+	struct dispute next = {.renewed = true};
+
+	for (const struct dispute_party *p = d->parties; p < d->parties + d->count; p++)
+		if (p->has_left)
+			party(&next, p->node)->has_left = true;
+	*d = next;
 }
 
 /* A kept copy remembers former members: their successors have probably copied them. */
 void dispute_members(struct dispute *d, uint32_t self, const struct kv_members *members)
 {
-	if (members->count == 1 && members->ids[0] == self)
-		dispute_end(d);
 	if (d->open_slot && !kv_members_have(members, self))
 		miss_verdict(d, members);
-	for (uint32_t i = d->count; i-- > 0;)
-		if (!d->minority && !kv_members_have(members, d->parties[i].node))
-			dispute_withdrawn(d, d->parties[i].node);
+	for (struct dispute_party *p = d->parties; p < d->parties + d->count; p++) {
+		if (p->differs && !d->minority && !kv_members_have(members, p->node)) {
+			p->has_left = p->renewed = true;
+			p->differs = 0;
+		}
+	}
+	if (members->count == 1 && members->ids[0] == self)
+		dispute_end(d);
+	settle(d);
 }
 
 /* ---- questions ---- */
@@ -216,6 +236,13 @@ bool dispute_has_rival(const struct dispute *d, uint32_t node)
 	uint32_t i = index_of(d, node);
 
 	return i < d->count && d->parties[i].differs;
+}
+
+bool dispute_has_outvoted(const struct dispute *d, uint32_t node)
+{
+	uint32_t i = index_of(d, node);
+
+	return i < d->count && (d->parties[i].has_left || (d->parties[i].differs && !d->minority));
 }
 
 uint32_t dispute_first_rival(const struct dispute *d)
@@ -255,6 +282,7 @@ void dispute_encode(struct buf *out, const struct dispute *d)
 		enc_u64(out, p->node);
 		enc_u64(out, p->differs);
 		enc_bool(out, p->renewed);
+		enc_bool(out, p->has_left);
 		enc_u64(out, p->old_scrub);
 	}
 }
@@ -271,6 +299,7 @@ void dispute_decode(struct dec *in, struct dispute *out)
 		p->node = (uint32_t)dec_u64_max(in, NODES_MAX - 1);
 		p->differs = (unsigned)dec_u64_max(in, ANY_EVIDENCE);
 		p->renewed = dec_bool(in);
+		p->has_left = dec_bool(in);
 		p->old_scrub = dec_u64(in);
 	}
 	if (!dispute_ok(&d))

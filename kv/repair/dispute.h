@@ -13,6 +13,7 @@ struct dispute_party {
 	uint32_t node;
 	unsigned differs;   /* the evidence that makes it a rival */
 	bool renewed;	    /* it has given up its state since the last record of a scrub */
+	bool has_left;	    /* the group, while it was outvoted; it may not know that */
 	uint64_t old_scrub; /* notes up to this scrub are about a state that is gone */
 };
 
@@ -29,6 +30,8 @@ struct dispute {	   /* begins as zeros */
 
 void dispute_tally(struct dispute *d, uint32_t node, bool same); /* both at one slot */
 void dispute_tally_confirmed(struct dispute *d);		 /* by a majority */
+/* The copy on @self differs from one that speaks for @members, and cannot compare itself with each. */
+void dispute_all_differ(struct dispute *d, uint32_t self, const struct kv_members *members);
 /* The copy on @self has applied @record. Records repeat old notes, so any may come again. */
 void dispute_scrub(struct dispute *d, const struct kv_scrub *record, uint32_t self,
 		   const struct kv_members *members);
@@ -43,6 +46,7 @@ void dispute_members(struct dispute *d, uint32_t self, const struct kv_members *
 
 bool dispute_keeps(const struct dispute *d); /* this copy may be the only right one */
 bool dispute_has_rival(const struct dispute *d, uint32_t node);
+bool dispute_has_outvoted(const struct dispute *d, uint32_t node); /* a former member, too */
 uint32_t dispute_first_rival(const struct dispute *d); /* or 0 */
 bool dispute_has_history(const struct dispute *d);     /* a restart must not forget it */
 bool dispute_ok(const struct dispute *d);

@@ -3,13 +3,11 @@
 #include <unistd.h>
 
 #include "base/err.h"
-#include "base/logger.h"
 #include "kv/engine/engine_tally.h"
 #include "kv/node/transfer/transfer_internal.h"
 #include "kv/roster/steward.h"
 #include "kv/scrub_wire.h"
-#include "tests/lib/check.h"
-#include "tests/lib/kv_guest.h"
+#include "tests/lib/inner_node.h"
 #include "tests/lib/spoil.h"
 
 #define KIB	   1024ull
@@ -18,10 +16,7 @@
 #define STORED	   40u /* values */
 #define MISSED	   4u
 
-static struct kvf f;
-static struct kv_node *here;
-static struct node_group *group; /* number 1, of that node */
-static uint64_t stopped_at;	 /* its slot */
+static uint64_t stopped_at; /* the slot of `group` */
 
 static struct {
 	_Atomic bool install_waits, move_waits, moves_too_much;
@@ -60,46 +55,6 @@ double __wrap_engine_changes_load(struct engine_group *g, uint64_t slot)
 }
 
 /* ---- the cluster ---- */
-
-static void start_here(void)
-{
-	struct kv_node_config cfg = f.cfg;
-
-	logger_set_level(LOG_ERROR_);
-	cfg.listen = f.nodes[3].address;
-	cfg.dir = f.nodes[3].dir;
-	cfg.id = 3;
-	CHECK_OK(kv_node_start(&cfg, f.loop, &here, NULL));
-	f.nodes[3].pid = getpid(); /* the fixture calls only nodes that run */
-	group = here->group_count ? here->list[1] : NULL;
-}
-
-static void on_stopped(void *loop)
-{
-	f.nodes[3].pid = 0;
-	loop_stop(loop);
-}
-
-static void stop_here(void)
-{
-	kv_node_stop(here, 0, on_stopped, f.loop);
-	loop_run(f.loop);
-	kv_node_free(here);
-	here = NULL;
-}
-
-static bool pause_until(uint64_t end_ns)
-{
-	bool in_time = env_mono_ns(loop_env(f.loop)) < end_ns;
-
-	CHECK_TRUE(in_time);
-	return in_time && fiber_sleep(10 * NS_PER_MS) == 0;
-}
-
-#define AWAIT(condition)                                                                           \
-	for (uint64_t end = env_mono_ns(loop_env(f.loop)) + KVF_DEADLINE_NS;                       \
-	     !(condition) && pause_until(end);)                                                    \
-	continue
 
 static void put(unsigned from, unsigned count)
 {
@@ -386,6 +341,8 @@ static void await_verdict(struct kvf *k)
 	AWAIT(group->scrub.tally.verified || here->counts.snapshots > 0);
 	CHECK_U64_EQ(here->transfer.patches + here->counts.snapshots, 0);
 	CHECK_FALSE(copy_may_drop(kv__copy(group)));
+	AWAIT(!group->transfer.fetch);
+	CHECK_U64_EQ(engine_patch_unmoved(kv_apply_engine(group->apply)), 0); /* nothing is staged */
 }
 
 static void a_patch_that_shows_a_difference_replaces_nothing(void)
@@ -397,6 +354,8 @@ static void a_patch_that_shows_a_difference_replaces_nothing(void)
 	CHECK_OK(spoil_group(path, 1, "x"));
 	start_here();
 	kvf_run(&f, await_verdict);
+	kv__tally_vote(group, dispute_first_rival(&group->repair.copy.dispute),
+		       &(struct kv_scrub_vote){.group = 1, .kind = KV_VOTE_TALLY}); /* it withdraws */
 	stop_here();
 	start_here();
 	kv__fetch_start(here, group, 1);

@@ -1,3 +1,4 @@
+#include "base/check.h"
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/logger.h"
@@ -33,6 +34,8 @@ const struct copy *kv__copy(const struct node_group *g)
 	struct engine_damage damage = engine_damage(e);
 	struct paxos_status s;
 
+	CHECK(n->list[g->id] == g);
+	CHECK(!n->groups[g->id] || n->groups[g->id] == g);
 	kv_replica_status(g->replica, env_mono_ns(n->env), &s);
 	c->is = (struct copy_facts){
 		.condition = condition_of(g),
@@ -64,6 +67,7 @@ void kv__copy_report(const struct node_group *g, struct kv_group_report *out)
 	const struct copy *c = kv__copy(g);
 
 	out->kept = copy_may_drop(c) ? dispute_first_rival(&c->dispute) : g->node->cfg.id;
+	CHECK(out->kept < NODES_MAX);
 	out->unconfirmed = kv__has(g->node, KV_FEATURE_TALLIES) && c->is.held && c->is.applied > 0 &&
 			   c->is.condition == COPY_SOUND &&
 			   engine_tally_state(engine_of(g)) != TALLY_TRUSTED;
@@ -75,6 +79,7 @@ static void written(void *ctx, int err)
 {
 	struct node_copies *x = ctx;
 
+	CHECK(x->has_file);
 	x->saved_crc += err != 0; /* the next look writes it again */
 }
 
@@ -107,6 +112,8 @@ void kv__copies_load(struct kv_node *n)
 	struct dec d;
 	int err = datadir_read(&n->dir, KEPT, &b, &m);
 
+	CHECK(n->group_count > 0);
+	CHECK(!n->list[0]->replica); /* its notes would be overwritten */
 	n->repair.copies.has_file = err != ERR_NOT_FOUND;
 	for (dec_init(&d, buf_slice(&b)); !err && dec_rest(&d).len > 0; err = d.err)
 		dispute_decode(&d, &n->list[dec_u64_max(&d, n->group_count - 1)]->repair.copy.dispute);
@@ -136,6 +143,7 @@ bool kv__copy_concedes(const struct node_group *g)
 
 void kv__copy_disputed(struct node_group *g)
 {
+	CHECK(dispute_ok(&g->repair.copy.dispute));
 	if (dispute_keeps(&g->repair.copy.dispute))
 		kv__fetch_cancel(g);
 	save(g->node);
@@ -173,6 +181,7 @@ int kv__copy_discard(struct node_group *g)
 	if (c->is.held && (c->is.member || c->is.condition == COPY_FORKED))
 		kv_replica_diverged(g->replica, "discarded by an operator", &t);
 	kv__copies_tend(g->node);
+	CHECK(!dispute_keeps(&c->dispute));
 	kv__touch(g);
 	kv__tend_soon(g->node);
 	kv__repair_soon(g->node); /* an old engine may have waited for this */

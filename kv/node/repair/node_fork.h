@@ -17,7 +17,7 @@ struct node_forks {
 int kv__forks_load(struct kv_node *n, struct msg *m); /* after the replicas have started */
 bool kv__forks_tend(struct kv_node *n);		      /* true: look again soon */
 void kv__fork_meet(struct node_group *g, const struct paxos_message *m, enum paxos_verdict v);
-/* False: no member is known to have this copy's history. It asks them. */
+/* False: no member is known to have this copy's history, or too few have answered. It asks them. */
 bool kv__fork_may_retire(struct node_group *g);
 /* On a fiber: may the state of @node replace this one? ERR_CANCELED: it has another history. */
 int kv__fork_check_source(struct node_group *g, uint32_t node);

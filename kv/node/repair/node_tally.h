@@ -8,6 +8,7 @@
 
 struct kv_node;
 struct node_group;
+struct paxos_message;
 
 struct node_tally {
 	struct tally_count *count; /* that runs; NULL: none */
@@ -33,6 +34,7 @@ struct group_tally {
 	bool verified; /* a count has checked this kept copy against its own tally */
 	bool requested; /* a member has asked this leader for a comparison */
 	uint32_t scrubbed_tallies; /* the votes that this node had when they last began a scrub */
+	uint32_t answered[GROUP_REPLICAS_MAX]; /* members, by index, since this copy has left them */
 };
 
 void kv__tally_tend(struct kv_node *n); /* every KV_POLL_NS at least */
@@ -41,6 +43,8 @@ struct kv_scrub_vote kv__tally_checked(struct node_group *g, struct kv_scrub_id 
 				       struct slice tally);
 void kv__tally_vote(struct node_group *g, uint32_t from, const struct kv_scrub_vote *v);
 void kv__tally_withdraw(struct node_group *g); /* its votes, and so the disputes about it */
+void kv__tally_meet(struct node_group *g, const struct paxos_message *m); /* before the core does */
+bool kv__tally_may_retire(const struct node_group *g); /* a majority has had its chance to object */
 int kv__tally_request(struct kv_node *n, bool recount, struct buf *answer); /* ERR_LEVEL */
 void kv__tally_free(struct kv_node *n); /* after the threads have ended */
 

@@ -77,6 +77,8 @@ static int patch_finish(struct snapshot_fetch *f)
 			  "`paxfs health`",
 			  g->id, f->from);
 		dispute_tally(&g->repair.copy.dispute, f->from, false);
+		dispute_all_differ(&g->repair.copy.dispute, g->node->cfg.id,
+				   &g->node->roster.groups[g->id].members);
 		kv__copy_disputed(g);
 	}
 	g->transfer.held = NULL;

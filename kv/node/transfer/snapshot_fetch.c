@@ -308,7 +308,7 @@ uint64_t kv__fetch_rest(const struct node_group *g)
 void kv__fetch_cancel(struct node_group *g)
 {
 	if (g->transfer.fetch)
-		cancel(g->transfer.fetch, FETCH_UNWANTED);
+		cancel(g->transfer.fetch, copy_may_drop(kv__copy(g)) ? FETCH_UNWANTED : FETCH_KEPT);
 }
 
 void kv__fetch_cancel_all(struct kv_node *n)

@@ -84,6 +84,7 @@ enum fetch_cancel {
 	FETCH_GOES_ON,
 	FETCH_UNWANTED,
 	FETCH_GAVE_WAY, /* to another source or group */
+	FETCH_KEPT,	/* the old state stays, and no retirement removes the staged chunks */
 };
 
 struct snapshot_fetch {

@@ -139,6 +139,40 @@ static void a_copy_that_leaves_before_the_verdict_is_kept(void)
 	}
 }
 
+static void only_the_majority_remembers_a_rival_that_has_left(void)
+{
+	static const struct kv_members next[] = {{1, {1}}, {3, {1, 2, 4}}};
+
+	for (unsigned i = 0; i < 4; i++) {
+		struct dispute d = {0};
+		bool has_majority = i >= 2;
+
+		dispute_tally(&d, 3, false);
+		if (has_majority)
+			dispute_tally_confirmed(&d);
+		CHECK_INT_EQ(dispute_has_outvoted(&d, 3), has_majority);
+		dispute_members(&d, 1, &next[i % 2]);
+		scrub(&d, 1, "...");
+		CHECK_INT_EQ(dispute_has_outvoted(&d, 3), has_majority);
+		CHECK_FALSE(dispute_has_outvoted(&d, 2));
+		dispute_withdrawn(&d, 3);
+		CHECK_FALSE(dispute_has_outvoted(&d, 3));
+	}
+}
+
+static void a_patch_from_a_known_rival_keeps_the_copy(void)
+{
+	struct dispute d = {0};
+
+	dispute_tally(&d, 3, false);
+	dispute_tally_confirmed(&d);
+	dispute_all_differ(&d, 1, &three);
+	dispute_withdrawn(&d, 3);
+	CHECK_TRUE(dispute_keeps(&d));
+	dispute_withdrawn(&d, 2);
+	CHECK_FALSE(dispute_keeps(&d));
+}
+
 static bool same_letter(const void *votes, uint32_t a, uint32_t b)
 {
 	const char *letters = votes;
@@ -164,6 +198,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_tally_needs_a_majority_against_each_new_rival),
 	CHECK_TEST(a_copy_stays_kept_while_members_change),
 	CHECK_TEST(a_copy_that_leaves_before_the_verdict_is_kept),
+	CHECK_TEST(only_the_majority_remembers_a_rival_that_has_left),
+	CHECK_TEST(a_patch_from_a_known_rival_keeps_the_copy),
 	CHECK_TEST(a_majority_is_of_all_members),
 };
 CHECK_MAIN(tests)

@@ -42,6 +42,7 @@ int kv_replica_propose_roster(struct kv_replica *r, struct slice roster, const s
 
 	if (!r->serving)
 		return ERR_NOT_LEADER;
+	kv__history_before_entry(r, t);
 	if (!r->io->log_can_take(r->io_ctx, roster.len))
 		return ERR_NOSPACE;
 	return kv__step(r, &ev, t, &up);

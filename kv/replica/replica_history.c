@@ -16,18 +16,33 @@ static uint64_t bit_of(uint32_t node)
 	return 1ull << node % 64;
 }
 
-void kv__history_peer_up(struct kv_replica *r, uint32_t node)
+/* A leader that was resumed from an image of its memory holds no election, but loses its connections.
+ * A peer that connects again and again without an answer costs no further nonce. */
+void kv__history_peer(struct kv_replica *r, uint32_t node, bool up)
 {
-	r->reconnected = r->serving ? r->reconnected | bit_of(node) : 0;
+	r->nonce_due = r->serving && (r->nonce_due || !(r->reconnected & bit_of(node)));
+	if (up)
+		r->reconnected = r->serving ? r->reconnected | bit_of(node) : 0;
 }
 
-/* A leader that was resumed from an image of its memory holds no election, but must connect anew. */
-static void renew_reign(struct kv_replica *r, const struct kv_time *t)
+static bool propose_nonce(struct kv_replica *r, const struct kv_time *t)
 {
 	uint8_t bytes[PAXOS_NONCE_SIZE];
 	struct slice nonce = paxos_nonce(r->paxos, bytes);
 
-	if (nonce.len == 0 || propose_noop(r, nonce, t))
+	r->nonce_due = nonce.len > 0 && !propose_noop(r, nonce, t);
+	return !r->nonce_due;
+}
+
+void kv__history_before_entry(struct kv_replica *r, const struct kv_time *t)
+{
+	if (r->nonce_due)
+		(void)propose_nonce(r, t);
+}
+
+static void renew_reign(struct kv_replica *r, const struct kv_time *t)
+{
+	if (propose_nonce(r, t))
 		r->reconnected = 0;
 }
 

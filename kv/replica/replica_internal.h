@@ -151,6 +151,7 @@ struct kv_replica {
 	/* histories: replica_history.c */
 	struct buf state_history; /* as of the last job that showed it */
 	uint64_t reconnected;	  /* while it serves: a bit for each such peer, by its id */
+	bool nonce_due;		  /* a connection has changed since the last nonce */
 	uint64_t repair_floor;	  /* non-zero: it is forked */
 
 	/* damage: replica_damage.c */
@@ -281,7 +282,8 @@ struct cell_set *kv__cells_take(struct kv_replica *r, struct paxos_entry *e); /*
 int kv__cells_restore(struct kv_replica *r, const struct wal_record *rec, struct paxos_entry **out);
 
 /* ---- replica_history.c ---- */
-void kv__history_peer_up(struct kv_replica *r, uint32_t node);
+void kv__history_peer(struct kv_replica *r, uint32_t node, bool up);
+void kv__history_before_entry(struct kv_replica *r, const struct kv_time *t);
 void kv__history_hear(struct kv_replica *r, const struct paxos_message *m, const struct kv_time *t);
 
 #endif

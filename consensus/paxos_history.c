@@ -5,6 +5,13 @@
 #include "consensus/paxos_private.h"
 
 #define REIGN_SIZE ((size_t)16) /* bytes in a list: slot | id, both big-endian */
+#define GAP	   2u		/* for an id, which is odd: forgotten reigns begin at this slot */
+#define RECENT	   1024u	/* reigns that a list never forgets */
+#define TRIM_FROM  (RECENT + 64u) /* reigns in a list that is worth a trim */
+#define TRIM_SIZE  1u		  /* bytes of a no-op that forgets all but the recent reigns */
+#define PINNED	   (PAXOS_REIGNS_MAX - RECENT - 1) /* the oldest reigns, which only a trim forgets */
+_Static_assert(TRIM_FROM < PINNED, "a member leaves during a pinned reign");
+_Static_assert(REIGN_SIZE * PAXOS_REIGNS_MAX <= VALUE_SIZE_MAX, "a list is one value");
 
 /* ---- the list ---- */
 
@@ -47,31 +54,48 @@ static uint64_t mix(uint64_t sum, uint64_t v)
 	return splitmix64(&sum);
 }
 
+/* Replaces the reigns between the @oldest and the recent ones by a gap. */
+static bool forget(struct buf *list, size_t oldest)
+{
+	size_t head = (oldest + 1) * REIGN_SIZE, tail = RECENT * REIGN_SIZE;
+
+	if (list->len <= head + tail)
+		return false;
+	be64_put(list->data + head - 8, GAP);
+	memmove(list->data + head, list->data + list->len - tail, tail);
+	list->len = head + tail;
+	return true;
+}
+
 bool paxos_history_add(struct buf *list, const struct paxos_entry *e)
 {
 	struct paxos_reign last;
 
+	if (e->kind == PAXOS_NOOP && e->len == TRIM_SIZE)
+		return forget(list, 0);
 	if (e->kind != PAXOS_NOOP || e->len != PAXOS_NONCE_SIZE)
 		return false;
 	last = reign_at(list, UINT64_MAX);
 	CHECK(last.slot < e->slot);
-	if (count_of(list) == PAXOS_REIGNS_MAX) {
-		list->len -= REIGN_SIZE;
-		memmove(list->data, list->data + REIGN_SIZE, list->len);
-	}
 	buf_add_be64(list, e->slot);
 	buf_add_be64(list, mix(mix(last.id, e->slot), be64_get(e->data)) | 1);
 	buf_must(list);
+	(void)forget(list, PINNED);
 	CHECK(count_of(list) <= PAXOS_REIGNS_MAX);
 	return true;
 }
 
 /* ---- the replica's own history ---- */
 
+bool paxos__has_histories(const struct paxos *p)
+{
+	return p->cfg.history_level != 0 && p->cfg.level >= p->cfg.history_level;
+}
+
 /* The clocks tell apart two processes that were resumed from one image of their memory. */
 struct slice paxos_nonce(const struct paxos *p, uint8_t out[PAXOS_NONCE_SIZE])
 {
-	if (p->cfg.history_level == 0 || p->cfg.level < p->cfg.history_level)
+	if (!paxos__has_histories(p))
 		return slice_of(NULL, 0);
 	be64_put(out, mix(mix(p->cfg.seed, p->now_ns), p->wall_ns));
 	return slice_of(out, PAXOS_NONCE_SIZE);
@@ -85,6 +109,23 @@ void paxos__history_chosen(struct paxos *p, const struct paxos_entry *e)
 	CHECK(p->history.last.slot <= p->commit);
 }
 
+/* An absent member may need the old reigns, so a trim waits until all have applied the last one. */
+void paxos__history_settle(struct paxos *p)
+{
+	static const uint8_t trim[TRIM_SIZE];
+	struct paxos_history *h = &p->history;
+
+	CHECK(p->state == PAXOS_ST_LEADING);
+	if (count_of(&h->list) < TRIM_FROM || !p->serving || h->trim_slot > p->commit ||
+	    p->out.proposed_slot != 0) /* the driver is told one slot a step */
+		return;
+	PAXOS_FOR_EACH_PEER(p, q)
+		if (q->applied < h->last.slot)
+			return;
+	if (paxos__propose(p, PAXOS_NOOP, slice_of(trim, sizeof(trim)), NULL) == 0)
+		h->trim_slot = p->window.last;
+}
+
 void paxos_restore_history(struct paxos *p, struct slice list, uint64_t applied)
 {
 	struct paxos_history *h = &p->history;
@@ -96,7 +137,9 @@ void paxos_restore_history(struct paxos *p, struct slice list, uint64_t applied)
 	buf_must(&h->list);
 	while (reign_at(&h->list, UINT64_MAX).slot > applied)
 		h->list.len -= REIGN_SIZE;
-	h->known = true;
+	h->known = reign_at(&h->list, applied).id != GAP;
+	if (!h->known)
+		buf_reset(&h->list);
 	h->last = reign_at(&h->list, applied);
 	h->vouched_id = 0;
 	for (uint64_t slot = applied + 1; slot <= p->commit; slot++)
@@ -114,7 +157,7 @@ void paxos_set_side(struct paxos *p, enum paxos_side side)
 static enum paxos_verdict judge(const struct paxos *p, const struct paxos_message *m)
 {
 	const struct paxos_history *h = &p->history;
-	uint64_t id;
+	struct paxos_reign own;
 
 	CHECK(h->known || h->last.id == 0);
 	if (h->last.id == 0 || m->reign.id == 0)
@@ -126,11 +169,11 @@ static enum paxos_verdict judge(const struct paxos *p, const struct paxos_messag
 
 		return vouched || m->reign.parent == h->last.id ? PAXOS_COVERS : PAXOS_ASKED;
 	}
-	id = reign_at(&h->list, u64_min(m->commit, p->commit)).id;
-	if (id == 0 && count_of(&h->list) == PAXOS_REIGNS_MAX)
+	own = reign_at(&h->list, u64_min(m->commit, p->commit));
+	if (own.id == GAP && m->reign.slot >= own.slot)
 		return PAXOS_UNKNOWN;
-	CHECK(id != m->reign.id || m->commit < p->commit);
-	return id == m->reign.id ? PAXOS_LAGS : PAXOS_DIFFERS;
+	CHECK(own.id != m->reign.id || m->commit < p->commit);
+	return own.id == m->reign.id ? PAXOS_LAGS : PAXOS_DIFFERS;
 }
 
 static struct paxos_message *send_compare(struct paxos *p, uint32_t to)
@@ -157,6 +200,22 @@ static void answer(struct paxos *p, const struct paxos_message *m, enum paxos_ve
 	a->first = m->commit;
 	a->echo_ns = m->reign.id;
 	a->round = v;
+	if (v == PAXOS_UNKNOWN) { /* the asker may still know the last reign before the gap */
+		struct paxos_reign gap = reign_at(&p->history.list, m->commit);
+
+		a->page = gap.slot;
+		a->span_ns = gap.parent;
+	}
+}
+
+static bool differs_before_gap(const struct paxos *p, const struct paxos_message *m)
+{
+	uint64_t id;
+
+	if (m->span_ns == 0 || m->page == 0 || m->page > p->commit)
+		return false;
+	id = reign_at(&p->history.list, m->page - 1).id;
+	return id != GAP && id != m->span_ns;
 }
 
 /* A replica that lags beyond the sender's list must catch up, unless it is known to differ. */
@@ -169,6 +228,8 @@ static enum paxos_verdict believe(struct paxos *p, const struct paxos_message *m
 	if (m->first != p->commit || m->echo_ns != h->last.id)
 		return PAXOS_ASKED;
 	if (m->round != PAXOS_LAGS && (m->round != PAXOS_UNKNOWN || h->side != PAXOS_ORDINARY))
+		return PAXOS_DIFFERS;
+	if (differs_before_gap(p, m))
 		return PAXOS_DIFFERS;
 	h->vouched_id = m->reign.id;
 	h->vouched_commit = p->commit;

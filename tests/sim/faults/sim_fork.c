@@ -25,6 +25,7 @@ static struct {
 	enum role roles[SIM_NODES_MAX + 1];
 	uint64_t common[SIM_GROUPS_MAX]; /* the other side has nothing above this slot */
 	uint64_t kept[SIM_NODES_MAX + 1][SIM_GROUPS_MAX]; /* the slot of a forked copy; or 0 */
+	uint64_t proved[SIM_NODES_MAX + 1][SIM_GROUPS_MAX]; /* no restart takes that copy below it */
 	struct sim_machine machine;
 	struct sim_client_env env;
 	struct sim_proc *writer;
@@ -146,21 +147,26 @@ static bool cast(void)
 /* Mostly as if they had crashed before they saved `peers`: then no greeting fences the old node. */
 static void stop_witnesses(const struct sim_node *old)
 {
-	bool forget = sim_chance(750000);
+	bool forget = sim_chance(750000), crashes = sim_chance(500000);
 
 	sim_run(sim_now() + NS_PER_S);
 	FOR_EACH(n, WITNESS) {
 		struct node_peer *p = kv__peer(n->kv, sim_node_identity(old).id);
 
 		for (uint32_t group = 0; group <= sim_groups(); group++) {
-			uint64_t applied = status_of(n, group).applied;
+			const struct paxos_status s = status_of(n, group);
+			uint64_t proved = crashes ? s.recorded : s.applied;
 
-			plot.kept[n->id][group] = applied > plot.common[group] ? applied : 0;
+			plot.proved[n->id][group] = proved;
+			plot.kept[n->id][group] = proved > plot.common[group] ? s.applied : 0;
 			if (forget)
 				p->acks[group] = (struct kv_acks){.group = group};
 		}
 	}
-	stop(WITNESS);
+	if (crashes)
+		crash(WITNESS);
+	else
+		stop(WITNESS);
 }
 
 static void split(struct sim_node *old)
@@ -197,9 +203,12 @@ static bool all_are_kept(void)
 
 	FOR_EACH(n, WITNESS) {
 		for (uint32_t group = 0; group <= sim_groups(); group++) {
+			const struct paxos_status s = status_of(n, group);
 			uint64_t slot = plot.kept[n->id][group];
 
-			if (slot && status_of(n, group).applied != slot)
+			if (slot && s.commit < plot.proved[n->id][group])
+				sim_violation("fork: group %u of node %u falls back", group, n->id);
+			if (slot && s.applied > slot)
 				sim_violation("fork: group %u of node %u goes on", group, n->id);
 			all &= !slot || n->kv->list[group]->fork.stage == FORK_KEPT;
 		}
@@ -253,12 +262,52 @@ static void find_damage(struct sim_item *item)
 	kv_replica_damaged(kv->list[0]->replica, "a finding of the simulator", &t);
 }
 
-/* Nobody leads, so a witness looks for a source before it knows that its side has lost. */
-static void return_damaged(void)
+/* Does a witness or a laggard keep a copy of each forked group, and know the other as its rival? */
+static bool all_are_noticed(void)
+{
+	FOR_EACH(w, WITNESS) {
+		for (uint32_t group = 0; group <= sim_groups(); group++) {
+			const struct fork *f = &w->kv->list[group]->fork;
+			bool noticed = !plot.kept[w->id][group];
+
+			FOR_EACH(l, LAGGARD)
+				noticed |= kv_members_have(&f->rivals, l->kv->cfg.id) &&
+					   (fork_keeps(f) || fork_keeps(&l->kv->list[group]->fork));
+			if (!noticed)
+				return false;
+		}
+	}
+	return true;
+}
+
+/* A log that proves only the common slots lets the old node join the witnesses. */
+static bool has_changed_sides(const struct sim_node *old, const uint64_t proved[SIM_GROUPS_MAX])
+{
+	bool changed = false;
+
+	for (uint32_t group = 0; group <= sim_groups(); group++) {
+		FOR_EACH(n, LAGGARD) {
+			if (!kv_members_have(&n->kv->list[group]->fork.rivals, old->kv->cfg.id))
+				continue;
+			if (proved[group] > plot.common[group])
+				sim_violation("fork: group %u of node %u changes sides", group, old->id);
+			changed = true;
+		}
+	}
+	return changed;
+}
+
+/* Nobody leads, so a witness looks for a source before it knows that its side has lost.
+ * False: the old node has joined the witnesses in some group. */
+static bool return_damaged(const struct sim_node *old)
 {
 	static struct sim_item items[SIM_NODES_MAX + 1];
+	uint64_t proved[SIM_GROUPS_MAX] = {0};
 
-	stop(OLD); /* after a crash it might know only the common slots as chosen, and change sides */
+	for (uint32_t group = 0; group <= sim_groups(); group++)
+		proved[group] = status_of(old, group).recorded;
+	sim_run(sim_now() + NS_PER_S); /* the laggards hear which slots are chosen */
+	crash(OLD);
 	sim_run(sim_now() + 2 * NS_PER_S);
 	start(WITNESS);
 	FOR_EACH(n, WITNESS) {
@@ -267,6 +316,9 @@ static void return_damaged(void)
 	}
 	await(all_are_kept, "a damaged copy with another history does not stop");
 	start(OLD);
+	sim_run(sim_now() + 10 * NS_PER_S);
+	await(all_are_noticed, "a crash of the old node ends one of the histories");
+	return !has_changed_sides(old, proved);
 }
 
 void sim_fork_run(void)
@@ -278,10 +330,10 @@ void sim_fork_run(void)
 	sim_fault_note(SIM_FAULT_FORK);
 	sim_machine_init(&plot.machine, SIM_RESCUE_MACHINE, NULL);
 	split(old);
-	if (sim_chance(300000))
-		return_damaged();
-	else
+	if (!sim_chance(300000))
 		start(WITNESS);
+	else if (!return_damaged(old))
+		return;
 	await(all_are_kept, "a copy with another history does not stop");
 	sim_run(sim_now() + 2 * NS_PER_S);
 	crash(WITNESS);

@@ -111,12 +111,99 @@ static void a_forgotten_vote_ends_the_page(void)
 	CHECK_U64_EQ(ask(&a, &b), PAXOS_DIFFERS);
 }
 
+static void elect(struct hand *h, unsigned times, const char *letter)
+{
+	for (unsigned i = 0; i < times; i++)
+		learn(h, letter);
+}
+
+/* The log of a ends among the pinned reigns of b, in its gap, or among its recent ones. */
+static void a_long_absence_hides_no_fork_and_feigns_none(void)
+{
+	static const unsigned lengths[] = {1, 2045, 2046, 2047, 2048, 2100, 2176, 2177, 2178};
+
+	start(&b, 2, "Ax");
+	elect(&b, 3200, "B");
+	for (size_t i = 0; i < sizeof(lengths) / sizeof(lengths[0]); i++) {
+		for (const char *c = "BCy"; *c; c++) {
+			start(&a, 1, "Ax");
+			elect(&a, lengths[i], (const char[]){*c, 0});
+			CHECK_U64_EQ(ask(&a, &b), *c == 'B' ? PAXOS_COVERS : PAXOS_DIFFERS);
+		}
+	}
+}
+
+static void confirm(uint32_t node)
+{
+	struct paxos_message m = hand_message(&b, PAXOS_ACCEPTED, node);
+
+	hand_persist(&b);
+	m.ballot = hand_status(&b).ballot;
+	m.applied = hand_status(&b).commit;
+	m.last = hand_status(&b).last;
+	m.first = m.last + 1;
+	hand_recv(&b, &m);
+	hand_clear(&b);
+}
+
+static void a_trim_waits_for_all_members(void)
+{
+	uint64_t last;
+
+	start(&b, 2, "Ax");
+	elect(&b, 1100, "B");
+	hand_lead(&b);
+	last = hand_status(&b).last;
+	confirm(3);
+	CHECK_U64_EQ(hand_status(&b).last, last);
+	for (unsigned i = 0; i < 3; i++)
+		confirm(1);
+	CHECK_U64_EQ(hand_status(&b).last, last + 1);
+	start(&a, 1, "Ax");
+	CHECK_U64_EQ(ask(&b, &a), PAXOS_UNKNOWN);
+	CHECK_U64_EQ(ask(&a, &b), PAXOS_COVERS);
+	elect(&a, 100, "B");
+	CHECK_U64_EQ(ask(&b, &a), PAXOS_LAGS);
+}
+
+/* An entry for each digit, which is its round. No entry says that another one is chosen. */
+static uint64_t chosen_after_crash(const char *rounds)
+{
+	hand_release(&a);
+	hand_config(&a, 1, 3);
+	a.cfg.level = a.cfg.history_level = 6;
+	CHECK_OK(paxos_new(&a.cfg, &a.p));
+	for (size_t i = 0; rounds[i]; i++) {
+		struct paxos_entry *e = hand_entry(HAND_BALLOT(rounds[i] - '0', 3), i + 1, "x");
+
+		paxos_restore_entry(a.p, e);
+		paxos_entry_unref(e);
+	}
+	paxos_restore_history(a.p, (struct slice){0}, 0);
+	CHECK_OK(paxos_start(a.p, 0, false, a.now_ns));
+	return hand_status(&a).commit;
+}
+
+static void a_crash_forgets_nothing_before_an_election(void)
+{
+	CHECK_U64_EQ(chosen_after_crash("111"), 0);
+	CHECK_U64_EQ(chosen_after_crash("1122"), 2);
+	CHECK_U64_EQ(chosen_after_crash("2211"), 0);
+	CHECK_U64_EQ(chosen_after_crash("12442"), 2);
+	CHECK_U64_EQ(chosen_after_crash("3122"), 2);
+}
+
 static void a_forked_replica_outlasts_the_list(void)
 {
 	start(&a, 1, "Ax");
 	start(&b, 2, "Ax");
-	for (unsigned i = 0; i < PAXOS_REIGNS_MAX; i++)
-		learn(&b, "B");
+	elect(&b, 1100, "B");
+	hand_lead(&b);
+	confirm(3);
+	confirm(1);
+	confirm(3);
+	hand_tick(&b, 10000 * HAND_MS); /* it steps down */
+	hand_clear(&b);
 	paxos_set_side(a.p, PAXOS_FORKED);
 	CHECK_U64_EQ(teach(), 2);
 	learn(&a, "y");
@@ -180,6 +267,9 @@ static const struct check_test tests[] = {
 	T(only_a_prefix_catches_up),
 	T(entries_of_a_third_void_a_verdict),
 	T(a_forgotten_vote_ends_the_page),
+	T(a_long_absence_hides_no_fork_and_feigns_none),
+	T(a_trim_waits_for_all_members),
+	T(a_crash_forgets_nothing_before_an_election),
 	T(a_forked_replica_outlasts_the_list),
 	T(a_forked_replica_teaches_nobody_without_a_history),
 	T(a_discarded_replica_takes_the_members_of_its_new_state),

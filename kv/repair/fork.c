@@ -52,6 +52,7 @@ void fork_step(struct fork *f, const struct fork_event *e, uint64_t now_ns)
 		forget(f, e->node);
 		f->covered = e->commit;
 		f->covered_ns = now_ns;
+		f->covered_by = e->node;
 		if (e->leads)
 			back(f, now_ns);
 		break;
@@ -83,9 +84,11 @@ bool fork_may_discard(const struct fork *f, uint64_t now_ns)
 	return f->stage != FORK_KEPT || (f->successor_ns && now_ns < f->successor_ns + FORK_LEADER_NS);
 }
 
-bool fork_may_retire(const struct fork *f, uint64_t commit, uint64_t now_ns)
+bool fork_may_retire(const struct fork *f, const struct kv_members *members, uint64_t commit,
+		     uint64_t now_ns)
 {
-	uint64_t covered = now_ns < f->covered_ns + FORK_COVER_NS ? f->covered : 0;
+	bool counts = now_ns < f->covered_ns + FORK_COVER_NS && kv_members_have(members, f->covered_by);
+	uint64_t covered = counts ? f->covered : 0;
 
 	return f->stage == FORK_NONE ? covered >= commit : f->stage == FORK_PASSED;
 }

@@ -22,6 +22,7 @@ struct fork { /* begins as zeros */
 	uint64_t backed_ns;	  /* when its own side last had a leader, or the first rival came */
 	uint64_t successor_ns;	  /* when a leader that can replace it last spoke; or 0 */
 	uint64_t covered, covered_ns; /* a member had all of its history up to this slot, then */
+	uint32_t covered_by;
 	uint64_t floor;
 };
 
@@ -47,6 +48,8 @@ struct fork_event {
 void fork_step(struct fork *f, const struct fork_event *e, uint64_t now_ns); /* audits the result */
 bool fork_keeps(const struct fork *f); /* nothing may copy, repair or delete this copy */
 bool fork_may_discard(const struct fork *f, uint64_t now_ns);
-bool fork_may_retire(const struct fork *f, uint64_t commit, uint64_t now_ns); /* @commit: its own */
+/* One of today's @members must have shown the copy's history up to its @commit. */
+bool fork_may_retire(const struct fork *f, const struct kv_members *members, uint64_t commit,
+		     uint64_t now_ns);
 
 #endif

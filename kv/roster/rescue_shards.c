@@ -71,7 +71,8 @@ static void claim_all(struct kv_rescue *r, uint32_t group)
 static void take_back(struct kv_rescue *r, uint32_t group)
 {
 	for (uint32_t place = 0; r->groups[group].fate == KV_FATE_INTACT && place < KV_PLACES; place++)
-		if (r->places[place].group != group && kv_places_have(holdings_of(r, group)->owned, place) &&
+		if (r->places[place].group != group &&
+		    kv_places_have(holdings_of(r, group)->owned, place) &&
 		    has_moved_on(r, group, place) && !kv_roster_move_at(&r->roster, place))
 			r->places[place] = (struct kv_rescue_place){group, KV_SHARD_OUTDATED};
 }

@@ -8,7 +8,7 @@ stop() { for n; do node_kill "$n" TERM; done; }
 is_forked() { holds health "[.findings[] | select(.trouble == \"forked-history\").node] | index($1)"; }
 has_stopped() { [ "$(grep -c 'FORKED' "$T/data/n$1.log")" -ge 2 ]; }
 discard_both() { for group in 0 1; do soon px groups discard $group 2 --yes; done; }
-lose_writes() { # lose_writes COUNT: only node 2 has them afterwards, and all nodes are down
+lose_writes() { # lose_writes COUNT [COMMAND...]: only node 2 has them afterwards, and all nodes are down
 	clear_away
 	found 3 1
 	px balance --off
@@ -18,6 +18,7 @@ lose_writes() { # lose_writes COUNT: only node 2 has them afterwards, and all no
 	cp "$T/data/n2/peers" "$T/peers"
 	serve 1
 	for i in $(seq "$1"); do px put "acked$i" x; done
+	"${@:2}"
 	stop 2 1
 	rm -r "$T/data/n1"
 	mv "$T/data/old" "$T/data/n1"
@@ -85,6 +86,31 @@ test_a_replaced_member_keeps_its_copy() {
 	soon holds groups '.groups[1].members == [1, 2, 3]'
 	soon px groups lead 1 2
 	[ "$(px get later)" = y ]
+}
+move_the_root() { soon px groups add && soon px shards move 0000 2 --wait; }
+test_a_rescue_mends_the_shard_map_of_the_other_history() {
+	lose_writes 10 move_the_root
+	forget_acks
+	go_on
+	serve 2
+	soon has_stopped 2
+	soon exits 1 'shard map.*paxfs rescue --dead 2' px groups discard 1 2 --yes
+	stop 2
+	px rescue --dead 2 --yes
+	[ "$(px get first)$(px get later)" = xy ]
+	px fsck
+}
+shrink_group_1() { soon px groups members 1 2 --yes && soon holds groups '.groups[1] | .members == [2] and .move == "steady"'; }
+test_a_rescue_mends_the_members_of_the_other_history() {
+	lose_writes 10 shrink_group_1
+	forget_acks
+	go_on
+	serve 2
+	soon is_forked 2
+	stop 2
+	px rescue --dead 2 --yes
+	[ "$(px get first)$(px get later)" = xy ]
+	px fsck
 }
 
 run_tests

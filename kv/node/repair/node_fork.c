@@ -149,7 +149,7 @@ int kv__fork_check_source(struct node_group *g, uint32_t node)
 
 bool kv__fork_may_retire(struct node_group *g)
 {
-	if (fork_may_retire(&g->fork, comparable(g), env_mono_ns(g->node->env)) &&
+	if (fork_may_retire(&g->fork, &listed(g)->members, comparable(g), env_mono_ns(g->node->env)) &&
 	    (!comparable(g) || kv__tally_may_retire(g)))
 		return true;
 	ask_members(g);

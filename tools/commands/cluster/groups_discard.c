@@ -64,8 +64,8 @@ static int check_membership(const struct steering *s)
 	for (uint32_t i = 0; i < c->roster.group_count; i++)
 		if (!kv_survey_leader(&c->survey, &c->roster, i))
 			return cli_error(CLI_FAILED,
-					 "group %u has no leader among its recorded members: try again, or "
-					 "choose one history with `paxfs rescue`",
+					 "group %u has no leader among its recorded members: try again, "
+					 "or choose one history with `paxfs rescue`",
 					 i);
 	if ((rc = cli_connect(s->session, CLI_CLIENT)) != CLI_OK)
 		return rc;

@@ -34,7 +34,7 @@ static void each_event_in_each_stage(void)
 
 			fork_step(&f, &table[i].event, NOW);
 			CHECK_U64_EQ(f.stage, table[i].after[s]);
-			CHECK_TRUE(fork_keeps(&f) == !fork_may_retire(&f, 0, NOW));
+			CHECK_TRUE(fork_keeps(&f) == !fork_may_retire(&f, &f.rivals, 0, NOW));
 		}
 	}
 }
@@ -68,13 +68,15 @@ static void a_discard_needs_a_successor(void)
 
 static void a_copy_retires_only_what_a_member_has(void)
 {
+	const struct kv_members members = {1, {3}};
 	struct fork f = {0};
 
-	CHECK_FALSE(fork_may_retire(&f, 9, NOW));
+	CHECK_FALSE(fork_may_retire(&f, &members, 9, NOW));
 	fork_step(&f, &(struct fork_event){FORK_COVERS, 3, .commit = 9}, NOW);
-	CHECK_TRUE(fork_may_retire(&f, 9, NOW));
-	CHECK_FALSE(fork_may_retire(&f, 10, NOW));
-	CHECK_FALSE(fork_may_retire(&f, 9, NOW + FORK_COVER_NS));
+	CHECK_TRUE(fork_may_retire(&f, &members, 9, NOW));
+	CHECK_FALSE(fork_may_retire(&f, &members, 10, NOW));
+	CHECK_FALSE(fork_may_retire(&f, &(struct kv_members){1, {2}}, 9, NOW));
+	CHECK_FALSE(fork_may_retire(&f, &members, 9, NOW + FORK_COVER_NS));
 }
 
 static const struct check_test tests[] = {

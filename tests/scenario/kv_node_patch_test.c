@@ -99,8 +99,7 @@ static void flush(uint32_t id)
 
 static uint64_t applied(void)
 {
-	CHECK(group != NULL);
-	return engine_applied(kv_apply_engine(group->apply));
+	return engine_applied(kv_apply_engine(here->list[1]->apply));
 }
 
 static void create(struct kvf *k)

@@ -344,7 +344,15 @@ static void use_directory(struct cell_device *d)
 	reopen(&disk->device);
 }
 
-enum loss { BEFORE_WRITE, BEFORE_SCRUB, BEFORE_GROWTH, BEFORE_SYNC, REPLACED_BEFORE_SYNC, LOSSES };
+enum loss {
+	BEFORE_WRITE,
+	BEFORE_SCRUB,
+	BEFORE_GROWTH,
+	BEFORE_SHORTAGE,
+	BEFORE_SYNC,
+	REPLACED_BEFORE_SYNC,
+	LOSSES
+};
 
 static const struct cell_device_ops *real_ops;
 static char victim[96];
@@ -357,6 +365,23 @@ static int remove_and_sync(struct cell_device *d, uint32_t file, struct msg *m)
 		CHECK_OK(close(creat(victim, 0600)));
 	d->ops = real_ops;
 	return d->ops->sync(d, file, m);
+}
+
+/* The only descriptor to be had is that of another block file. */
+static void scrub_without_descriptors(struct cell_device *d, struct cell_ref ref)
+{
+	static uint8_t block[CELL_SIZE];
+	struct rlimit usual;
+	int lowest;
+
+	CHECK_OK(d->ops->back(d, CELLS_PER_FILE, STEP, NULL));
+	CHECK_OK(d->ops->read(d, CELLS_PER_FILE, (void *[]){block}, 1, false));
+	lowest = open("/", O_RDONLY | O_CLOEXEC);
+	CHECK_OK(close(lowest));
+	CHECK_OK(getrlimit(RLIMIT_NOFILE, &usual));
+	CHECK_OK(setrlimit(RLIMIT_NOFILE, &(struct rlimit){lowest, usual.rlim_max}));
+	CHECK_OK(get(ref, true));
+	CHECK_OK(setrlimit(RLIMIT_NOFILE, &usual));
 }
 
 static void lose_open_file(const char *parent)
@@ -378,6 +403,8 @@ static void lose_open_file(const char *parent)
 		d->ops = &ops;
 	if (loss == BEFORE_SCRUB)
 		CHECK_OK(get(old[1], true));
+	if (loss == BEFORE_SHORTAGE)
+		scrub_without_descriptors(d, old[1]);
 	if (loss == BEFORE_GROWTH)
 		CHECK_OK(d->ops->back(d, 4 * STEP, STEP, NULL));
 	put(later);

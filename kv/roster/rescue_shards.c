@@ -67,10 +67,13 @@ static void claim_all(struct kv_rescue *r, uint32_t group)
 }
 
 /* An intact group that never gave a place away has forked before the move. The operator has chosen
- * its history, so its copy beats the target's. */
+ * its history, so its copy beats the target's. A group of one member cannot fork, and is only old. */
 static void take_back(struct kv_rescue *r, uint32_t group)
 {
-	for (uint32_t place = 0; r->groups[group].fate == KV_FATE_INTACT && place < KV_PLACES; place++)
+	if (!kv_has(r->mark, KV_FEATURE_HISTORIES) || r->groups[group].fate != KV_FATE_INTACT ||
+	    r->groups[group].members.count == 1)
+		return;
+	for (uint32_t place = 0; place < KV_PLACES; place++)
 		if (r->places[place].group != group &&
 		    kv_places_have(holdings_of(r, group)->owned, place) &&
 		    has_moved_on(r, group, place) && !kv_roster_move_at(&r->roster, place))

@@ -221,9 +221,14 @@ static void a_source_that_forked_before_the_move_keeps_its_shard(void)
 {
 	move(0, 2, END);
 	groups[1].count = 1;
+	r.mark = KV_LEVEL_HISTORIES;
 	plan(&roster);
+	check_shard(0, 2, KV_SHARD_KEPT); /* a single member is only old */
+	r.groups[1].members.count = 3;
+	kv_rescue_plan_shards(&r);
 	CHECK_TRUE(kv_rescue_map_is_wrong(&r));
-	check_shard(0, 1, KV_SHARD_OUTDATED);
+	CHECK_TRUE(r.places[0].group == 1 && r.places[0].fate == KV_SHARD_OUTDATED);
+	r.groups[1].members.count = 1;
 	groups[2].count = 1;
 	plan(&roster);
 	CHECK_TRUE(kv_rescue_map_is_wrong(&r));

@@ -4,8 +4,8 @@
 cd /share/tree || exit
 PAXFS=/sbin/paxfs
 PROG=/sbin
-# shellcheck source=tests/system/lib.sh
-. tests/system/lib.sh
+# shellcheck source=tests/system/lib/lib.sh
+. tests/system/lib/lib.sh
 unset PAXFS_KEY_DIR # all files share one store, and root's key for it
 export PAXFS_ENDPOINTS=10.0.0.1,10.0.0.2,10.0.0.3
 IMAGE=registry.example:5000/paxfs-csi:1

@@ -93,7 +93,7 @@ counts_cases() (
 		test_a() { skip why; }
 		test_b() { true; }
 		test_c() { skip why; false; }
-		run_tests' "$here/../system/lib.sh" >/dev/null
+		run_tests' "$here/../system/lib/lib.sh" >/dev/null
 	parts_end
 )
 if out=$(counts_cases) || [[ $out != *$'\n1 skipped\n'*$'\n1 passed, 2 failed' ]]; then

@@ -1,6 +1,6 @@
 #!/bin/bash
 # `make help` lists every phony target: each has `## what it does` behind its rule. And every system test runs:
-# the default list of tests/system/run.sh names it, or a target does. The cases of quick.list exist.
+# tests/system/run.sh finds it in its folder, or a target names it. The cases of quick.list exist.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "${1:-$here/../..}"
@@ -13,17 +13,25 @@ for target in $(make -pn --no-print-directory help | sed -n 's/^\.PHONY://p'); d
 done
 
 if [ -d tests/system ]; then
-	named=$(sed -n '/^\tset -- /,/^fi/p' tests/system/run.sh && sed -n 's/^\t.*tests\/system\///p' tests/system/*.mk)
-	for script in tests/system/*.sh; do
+	shopt -s globstar
+	named=$(sed -n 's/^\t.*tests\/system\///p' tests/system/*.mk)
+	for script in tests/system/**/*.sh; do
 		name=$(basename "$script" .sh)
-		case $name in run | lib | *_lib) continue ;; esac
-		grep -qw "$name" <<<"$named" || problem "$script is not in the list of tests/system/run.sh"
+		twins=(tests/system/*/"$name.sh")
+		[ ${#twins[@]} -eq 1 ] || problem "$script: another folder has a file of that name"
+		case ${script#tests/system/} in
+		run.sh | lib/*lib.sh) ;;
+		lib/* | */*/*) problem "$script: run.sh does not look for tests there" ;;
+		special/*) grep -qw "$name" <<<"$named" || problem "$script: no target of tests/system/*.mk runs it" ;;
+		*/*) ;;
+		*) problem "$script belongs in one of the folders beside it" ;;
+		esac
 	done
-	problems_from < <(grep -nE --exclude=lib.sh '(BUILD|PAXFS|PROG|build)[^ ]*/releases' tests/system/*.sh |
+	problems_from < <(grep -nE --exclude=lib.sh '(BUILD|PAXFS|PROG|build)[^ ]*/releases' tests/system/*/*.sh |
 		sed 's/$/: use RELEASES_DIR, which run.sh --quick hides/')
 	while read -r name cases; do
 		for case in $cases; do
-			grep -q "^test_$case()" "tests/system/$name.sh" ||
+			grep -q "^test_$case()" tests/system/*/"$name.sh" ||
 				problem "tests/system/quick.list: $name.sh has no case $case"
 		done
 	done < <(grep '^[a-z]' tests/system/quick.list)

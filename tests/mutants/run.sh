@@ -115,7 +115,7 @@ search() {
 # named_test TARGET [[FILE] CASE...]: a system test uses the helper programs of this tree.
 named_test() {
 	if [ $# -gt 2 ]; then
-		PAXFS=$tree/$1 BUILD=$BUILD ONLY="$(sed -n 's/^test_start().*/start /p' "tests/system/$2.sh")${*:3}" \
+		PAXFS=$tree/$1 BUILD=$BUILD ONLY="$(sed -n 's/^test_start().*/start /p' tests/system/*/"$2.sh")${*:3}" \
 			tests/system/run.sh "$2"
 	else
 		timeout --signal=KILL "$LIMIT" "$tree/$1" "${@:2}"

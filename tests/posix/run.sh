@@ -21,10 +21,10 @@ cannot() {
 [ "$(id -u)" -eq 0 ] || cannot "mounting needs root: run as root, or with sudo"
 [ -c /dev/fuse ] || cannot "there is no /dev/fuse: modprobe fuse, or give the container the device"
 
-# shellcheck source=tests/system/lib.sh
-. "$top/tests/system/lib.sh"
-# shellcheck source=tests/system/view_lib.sh
-. "$top/tests/system/view_lib.sh"
+# shellcheck source=tests/system/lib/lib.sh
+. "$top/tests/system/lib/lib.sh"
+# shellcheck source=tests/system/lib/view_lib.sh
+. "$top/tests/system/lib/view_lib.sh"
 trap cleanup EXIT
 trap 'exit 1' INT TERM
 

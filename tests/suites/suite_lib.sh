@@ -7,10 +7,10 @@
 # is shown when it fails. A suite may leave a mode out (`skip REASON`).
 set -u
 suites_dir=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-# shellcheck source=tests/system/lib.sh
-. "$suites_dir/../system/lib.sh"
-# shellcheck source=tests/system/view_lib.sh
-. "$suites_dir/../system/view_lib.sh"
+# shellcheck source=tests/system/lib/lib.sh
+. "$suites_dir/../system/lib/lib.sh"
+# shellcheck source=tests/system/lib/view_lib.sh
+. "$suites_dir/../system/lib/view_lib.sh"
 SUITE=$(basename "$0" .sh)
 QUICK=${QUICK:-}
 # Some 2,700 files, 240 MB: headers, libraries, programs, links.

@@ -2,8 +2,8 @@
 # Programs leave the same tree inside a transaction as outside. Each step runs in $DISK as it is, and in $A
 # through `paxfs txn`; $B is compared.
 # shellcheck disable=SC2016 # the steps expand their own variables
-# shellcheck source=tests/system/namespace_lib.sh
-. "$(dirname "$0")/../system/namespace_lib.sh"
+# shellcheck source=tests/system/lib/namespace_lib.sh
+. "$(dirname "$0")/../system/lib/namespace_lib.sh"
 # shellcheck source=tests/suites/suite_lib.sh
 . "$(dirname "$0")/suite_lib.sh"
 export GIT_CONFIG_NOSYSTEM=1 GIT_CONFIG_GLOBAL=/dev/null

@@ -1,6 +1,6 @@
 #!/bin/bash
-# System tests: real processes, a real FUSE mount. run.sh [NAME...] runs tests/system/NAME.sh, three at a time;
-# run.sh --quick runs the cases of quick.list.
+# System tests: real processes, a real FUSE mount. run.sh NAME... runs tests/system/*/NAME.sh, three at a time.
+# Without names it runs every file outside lib/ and special/; run.sh --quick runs the cases of quick.list.
 # Ends in `N passed, N failed`; leaves nothing behind.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
@@ -30,7 +30,11 @@ for program in lockplay damage fdplay ackwriter coherence hugeplay renamewatch b
 	[ -x "$PROG/$program" ] || cannot "$PROG/$program is not built: run make helpers"
 done
 
-declare -A cases=()
+declare -A cases=() file_of=()
+for file in "$here"/*/*.sh; do
+	name=${file##*/}
+	[[ $file = "$here"/lib/* ]] || file_of[${name%.sh}]=$file
+done
 if [ "$*" = --quick ]; then
 	# `make test` builds no releases, so a case that needs one must fail in every tree.
 	export RELEASES_DIR=/no-releases-for-quick.list
@@ -41,12 +45,15 @@ if [ "$*" = --quick ]; then
 		cases[$name]=$only
 	done < <(grep '^[a-z]' "$here/quick.list")
 elif [ $# -eq 0 ]; then # the long ones first
-	set -- bad_files versions space kill_nodes tools pages mount_upgrade mount_crash deploy boot leave rolling package huge outage cache_close cache_fsync umount silent_mounts fsck nemesis locks clocks full_disk full_databases cells copies room balance_space txn_faults bad_disk partition slow_links slow unlinked acl coherence \
-		metrics closed rotate bulk credentials snapshots txn rights rescue clones views snapshot_mount exports subdir csi_node csi_handover clients handles elastic shards healing machines health blocks bad_tables bad_sectors range_deletes rot console pauses bundle troubles steer_input shards_input node_down \
-		volumes leases attributes names kill_mount anchor scrub tallies kept forks bad_log lost_locks catch_up local local_users bad_input operate cli promise old_stores rename two_mounts readonly backup watch library textbook benchmark embedded spelling advice messages stale file_times
+	set -- bad_files versions space kill_nodes tools pages mount_upgrade mount_crash huge outage cache_close \
+		cache_fsync umount silent_mounts fsck nemesis locks clocks full_disk full_databases cells copies room \
+		balance_space txn_faults bad_disk partition slow_links slow unlinked acl coherence
+	for name in $(printf '%s\n' "${!file_of[@]}" | sort); do
+		[[ ${file_of[$name]} = "$here"/special/* || " $* " = *" $name "* ]] || set -- "$@" "$name"
+	done
 fi
 for name in "$@"; do
-	[ -f "$here/$name.sh" ] || cannot "no such test: $name"
+	[ -n "${file_of[$name]:-}" ] || cannot "no such test: $name"
 done
 
 # They mostly wait, for disks and for timeouts: LANES at a time. Each has a store, mounts and ports of its own.
@@ -62,7 +69,7 @@ run_one() { # its output, and its verdict for the sum
 
 	# A test that hangs is a failure.
 	out=$(timeout -k 60 "${LIMIT_S:-2400}" env ONLY="${cases[$name]:-${ONLY:-}}" \
-		${LATE_JOBS:+"LD_PRELOAD=$PROG/latejobs.so"} bash "$here/$name.sh" 2>&1)
+		${LATE_JOBS:+"LD_PRELOAD=$PROG/latejobs.so"} bash "${file_of[$name]}" 2>&1)
 	{
 		echo "$name"
 		echo "  ($((SECONDS - begin)) s)"

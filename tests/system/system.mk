@@ -37,7 +37,7 @@ tsan-mounts: tsan-build helpers ## Real nodes and mounts with ThreadSanitizer (a
 
 .PHONY: huge
 huge: all helpers ## A million entries, 100,000 directories, 20 GiB (HUGE_NODES=1; ENTRIES=n ...: see huge.sh)
-	@HUGE=full PAXFS=$(abspath $(BUILD))/paxfs PROG=$(abspath $(BUILD))/tests/system/programs tests/system/huge.sh
+	@HUGE=full PAXFS=$(abspath $(BUILD))/paxfs PROG=$(abspath $(BUILD))/tests/system/programs tests/system/files/huge.sh
 
 .PHONY: txn-huge
 txn-huge: all helpers ## Transactions of 100,000 files and 10 GB; 12 kills of each kind in others (as root)
@@ -50,11 +50,11 @@ elastic: all helpers releases ## The long forms of the tests of stores that chan
 
 .PHONY: test-debian13
 test-debian13: ## Build and test in a Debian 13 root (as root; DEBIAN_ROOT=dir keeps it, MIRROR=url)
-	@JOBS=$(JOBS) tests/system/debian13.sh
+	@JOBS=$(JOBS) tests/system/special/debian13.sh
 
 .PHONY: test-arm64
 test-arm64: ## Build with a cross compiler, and test checksums and fibers under qemu-user (as root)
-	@$(GIVE_BACK) BUILD=$(BUILD) JOBS=$(JOBS) tests/system/arm64.sh
+	@$(GIVE_BACK) BUILD=$(BUILD) JOBS=$(JOBS) tests/system/special/arm64.sh
 
 .PHONY: spread
 spread: all helpers ## Let the balancer spread the load of one group, rest, and merge shards (as root)

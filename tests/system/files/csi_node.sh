@@ -1,0 +1,282 @@
+#!/bin/bash
+# The node service of the Kubernetes driver against a closed store, without Kubernetes.
+# shellcheck source=tests/system/lib/csi_lib.sh
+. "$(dirname "$0")/../lib/csi_lib.sh"
+
+twice() { "$@" && "$@"; }
+mounts_are() { [ "$(grep -c " $K/" /proc/self/mounts)" = "$1" ] || die "not $1 mounts: $(grep " $K/" /proc/self/mounts)"; }
+as_user() { setpriv --reuid 1000 --regid 1000 --groups "$@"; }
+release() { # release NAME HANDLE POD...
+	local pod
+	for pod in "${@:3}"; do unpublish "$2" "$pod"; done
+	unstage "$1" "$2"
+}
+replace_driver() {
+	local old
+	old=$(<"$T/csi-node.pid")
+	driver_start "$@"
+	kill "$old"
+	until_true 30 gone "$old"
+}
+staged_server() { pgrep -nf -- "$K/staging/$1"; }
+
+test_start() {
+	DOOR=closed store_up 1 2
+	ask volume create /a --quota 10M --inodes 100
+	mkdir "$MNT/b"
+	echo a >"$MNT/a/name"
+	echo b >"$MNT/b/name"
+	anchor_start
+	driver_start
+}
+
+test_command_line() {
+	local role option
+	exits 0 'anchor.*node.*controller' "$CSI" --help
+	exits 2 'must be anchor' "$CSI"
+	exits 2 'has no option --prefix' "$CSI" node --prefix /a
+	exits 2 'socket needs a value' "$CSI" node --socket
+	exits 2 'needs --node-id' "$CSI" node -e "$(store_endpoints)"
+	exits 1 'cannot listen' "$CSI" node -e "$(store_endpoints)" --paxfs "$PAXFS" --node-id n \
+		--state-dir "$T/other" --socket "$T/no/socket"
+	for role in anchor node controller; do
+		for option in $("$CSI" $role --help | sed -n 's/^  -\(-[a-z-]*\).*/\1/p'); do
+			grep -q "^\.It Fl.* $option " "$(dirname "$0")/../../../csi/paxfs-csi.8"
+		done
+	done
+}
+
+test_identity() {
+	local version type
+	read -r _ version < <("$PAXFS" --version)
+	gives 600 stat -c %a "$SOCKET"
+	twice gives "$(text 1 CSIPlugin && text 2 paxfs.csi && text 4 1.0.0)" \
+		grpc pluginregistration.Registration/GetInfo '' -H "Host: $SOCKET"
+	twice gives '' grpc pluginregistration.Registration/NotifyRegistrationStatus "$(text 2 'a reason')"
+	grep 'refused the driver: a reason' "$T/data/csi-node.log"
+	twice gives "$(text 1 paxfs.csi && text 2 "$version")" grpc csi.v1.Identity/GetPluginInfo ''
+	twice gives '' grpc csi.v1.Identity/GetPluginCapabilities ''
+	twice gives '' grpc csi.v1.Identity/Probe ''
+	twice gives "$(text 1 here)" node_call GetInfo
+	twice gives "$(for type in 1 2 4 5 6; do nested 1 "$(nested 1 "$(number 1 $type)")"; done)" node_call GetCapabilities
+}
+
+agrees_with_df() {
+	local f
+	read -ra f < <(df -B1 --output=avail,size,used,iavail,itotal,iused "$K/pods/one" | tail -n 1)
+	[ "${f[1]} ${f[4]}" = '10485760 100' ] && gives "$(
+		nested 1 "$(number 1 "${f[0]}" && number 2 "${f[1]}" && number 3 "${f[2]}" && number 4 1)"
+		nested 1 "$(number 1 "${f[3]}" && number 2 "${f[4]}" && number 3 "${f[5]}" && number 4 2)"
+		nested 2 "$(text 2 'the volume is mounted')"
+	)" volume_stats /a one
+}
+test_each_call_twice() {
+	twice stage a /a
+	twice publish a /a one
+	exits 1 'update the driver' "$PAXFS" mount --upgrade "$K/staging/a"
+	READ_ONLY=1 twice publish a /a two
+	mounts_are 3
+	grep " $K/pods/one fuse.paxfs.subdir rw,nosuid,nodev" /proc/self/mounts
+	echo hello >"$K/pods/one/f"
+	gives 'hello;hello' cat "$K/pods/two/f" "$MNT/a/f"
+	exits 1 Read-only touch "$K/pods/two/f"
+	twice until_true 20 agrees_with_df
+	twice unpublish /a one
+	twice unpublish /a two
+	exits 5 'nothing is mounted' volume_stats /a one
+	twice unstage a /a
+	mounts_are 0
+	gives '' ls "$K/pods"
+}
+
+test_malformed_calls() {
+	local path=csi.v1.Node/NodeStageVolume bytes call
+	exits 12 'unknown method' grpc csi.v1.Controller/CreateVolume ''
+	for bytes in '' 0000 00ffffffff0a 00000000000000000000; do
+		unhex "$bytes" | exits 13 'not one whole message' post $path
+	done
+	unhex 0100000000 | exits 12 compression post $path
+	head -c 3M /dev/zero | exits 8 'too large' post $path
+	for bytes in 0a05 0affffffff0f 2202127f 0801 ffffffffffffffffffffff; do
+		exits 13 'cannot decode' grpc $path $bytes
+	done
+	for call in StageVolume PublishVolume UnpublishVolume UnstageVolume GetVolumeStats; do
+		exits 3 'absolute path' node_call $call
+	done
+	exits 3 Filesystem node_call StageVolume "$(text 1 /a && text 3 "$K/staging/a" && nested 4 0a00)"
+	FS_GROUP=wheel exits 3 fsGroup publish a /a one
+	exits 99 . post $path --http1.1 </dev/null
+	gives "$(text 1 here)" node_call GetInfo "$(number 900 7 && text 901 unknown)"
+	mounts_are 0
+}
+
+test_text_stays_text() {
+	# shellcheck disable=SC2016 # nothing may expand it
+	local odd='/a",suid,subdir="/b $(id); é%' bad
+	for bad in a -f /a/../b /a/. //a /a/ $'/a\nsuid' $'/a\xff'; do
+		exits 3 'volume handle' stage a "$bad"
+	done
+	MORE=$(nested 1 2f610078) exits 3 'volume handle' stage a /a
+	release a -f one
+	for bad in subdir=/b SUBDIR=b suid dev keyfile=k noatime,suid 'noatime suid' $'slow=1\ndev' 'control_dir="' -f; do
+		exits 3 'not allowed' stage a /a "$bad"
+	done
+	exits 3 'option cache' stage a /a cache=much
+	ln -s b "$MNT/link"
+	exits 14 'symbolic link' stage a /link
+	mkdir -p "$MNT$odd"
+	echo odd >"$MNT$odd/name"
+	MORE=$(nested 8 "$(text 1 subdir && text 2 /b)") publish a "$odd" one
+	gives odd cat "$K/pods/one/name"
+	release a "$odd" one
+	mounts_are 0
+}
+
+test_no_bare_directory() {
+	exits 14 '/absent: no such directory' publish a /absent one
+	[ ! -e "$K/pods/one" ]
+	publish a /a one
+	gives a cat "$K/pods/one/name"
+	exits 6 'is mounted with' publish a /b two
+	exits 6 'is mounted with' publish a /a two snapshot=s
+	exits 6 'different mount' publish b /b one
+	READ_ONLY=1 exits 6 'different mount' publish a /a one
+	umount -icfl "$K/staging/a"
+	volume_stats /a one | grep "$(number 1 1 && text 2 "the volume's mount has failed: restart the pod")"
+	until_true 30 publish a /a one
+	gives a cat "$K/pods/one/name"
+	release a /a one
+	umount -ic "$K/staging/b"
+	until_true 30 publish b /b two
+	gives b cat "$K/pods/two/name"
+	release b /b two
+	mounts_are 0
+}
+
+test_calls_at_once() {
+	local pids=() pid
+	for _ in 1 2 3 4; do
+		publish a / one &
+		pids+=($!)
+	done
+	for pid in "${pids[@]}"; do wait "$pid"; done
+	mounts_are 2
+	gives b cat "$K/pods/one/b/name"
+	release a / one
+}
+
+test_fs_group() {
+	FS_GROUP=1999 READ_ONLY=1 publish b /b reader
+	exits 1 Read-only touch "$K/pods/reader/f"
+	gives '0 755' stat -c '%g %a' "$MNT/b"
+	FS_GROUP=2000 publish b /b one
+	FS_GROUP=2001 publish b /b two
+	as_user 2000 touch "$K/pods/one/f"
+	exits 1 denied as_user 2001 touch "$K/pods/two/g"
+	gives '2000 2775;2000 644;0 644' stat -c '%g %a' "$MNT"/b{,/f,/name}
+	release b /b reader one two
+}
+
+test_ro_outlasts_a_remount() {
+	FS_GROUP=2000 twice publish a /a one ro
+	mount -i -o remount,bind,rw "$K/pods/one" # as runc 1.2 does for a pod without readOnly
+	exits 1 Read-only touch "$K/pods/one/new"
+	replace_driver
+	gives a cat "$K/pods/one/name"
+	release a /a one
+}
+
+test_only_an_anchor_keeps_another_out() {
+	local old
+	old=$(<"$T/csi-anchor.pid")
+	exits 1 'another anchor' "$CSI" anchor --state-dir "$T/csi"
+	kill "$old"
+	until_true 30 gone "$old"
+	{ flock 8; csi_spawn anchor --ready-file "$T/anchored"; } 8<"$T/csi"
+	until_true 30 test -e "$T/anchored"
+}
+
+test_a_snapshot() {
+	ask snapshot create s
+	touch "$MNT/a/later"
+	FS_GROUP=2000 publish a /a one snapshot=s
+	gives a cat "$K/pods/one/name"
+	[ ! -e "$K/pods/one/later" ]
+	release a /a one
+}
+
+is_locked() { grep -q "POSIX.*:$(stat -c %i "$T/csi/volumes.lock") " /proc/locks; }
+test_a_frozen_mount() {
+	local server waiter
+	publish a /a one
+	publish b /b other
+	server=$(staged_server a)
+	freeze "$server"
+	DEADLINE=3 exits 4 "waiting for the volume's mount" volume_stats /a one
+	unpublish /a one
+	publish a /a two &
+	waiter=$!
+	until_true 10 is_locked
+	DEADLINE=3 exits 4 'an earlier call' unpublish /a two
+	DEADLINE=10 volume_stats /a other
+	release b /b other
+	kill -CONT "$server"
+	wait $waiter
+	release a /a two
+}
+
+has_written() { [ "$(wc -l <"$T/written")" -ge 200 ]; }
+strand() { # freezes the store, and says whether the mount has changes; $T/written has those that returned
+	local writer
+	kill_node 1 CONT
+	: >"$T/written"
+	# shellcheck disable=SC2016 # for perl
+	perl -e 'open F, ">", shift or die; $| = 1; print "$n\n" while syswrite F, ++$n . "\n"' "$K/pods/one/d/f" >>"$T/written" &
+	writer=$!
+	until_true 60 has_written
+	kill_node 1 STOP
+	kill -KILL $writer
+	wait $writer
+	px umount --wait -t 1 -o json | jq -e '.queued_bytes > 0'
+}
+test_unstaging_waits_for_the_queue() {
+	publish b /b one cache=fsync noatime
+	mkdir "$K/pods/one/d"
+	until_true 60 strand
+	unpublish /b one
+	DEADLINE=6 twice exits 14 'still' unstage b /b
+	kill_node 1 CONT
+	unstage b /b
+	cmp -n "$(stat -c %s "$T/written")" "$T/written" "$MNT/b/d/f"
+}
+
+test_a_stopped_store() {
+	publish a /a one
+	kill_node 1
+	DEADLINE=16 exits 14 'no node answers' publish b /b two
+	DEADLINE=16 exits 14 'no node answers' publish a /a two
+	[ ! -e "$K/pods/two" ]
+	publish a /a one
+	release a /a one
+	mounts_are 0
+	restart_nodes
+}
+
+test_a_wrong_key() {
+	ask access grant mount former --make-key "$T/former.key"
+	ask access revoke former
+	replace_driver --key-file "$T/former.key"
+	exits 14 'unknown or revoked' publish a /a one
+	chmod 644 "$T/former.key"
+	exits 14 'former.key' stage a /a
+	rm "$T/former.key"
+	exits 14 'former.key' stage a /a
+	mounts_are 0
+	replace_driver
+	publish a /a one
+	release a /a one
+}
+
+test_no_connection_has_crashed() { exits 1 '^0' grep -c 'died of signal' "$T/data/csi-node.log"; }
+
+run_tests

@@ -1,0 +1,91 @@
+#!/bin/bash
+# Stores that released versions left behind (tests/stores): each opens whole, with all that its own version
+# listed, can be written, and is clean. In a network namespace, for a store keeps its port.
+if [ "${STORES_ALONE:-}" != 1 ]; then
+	STORES_ALONE=1 exec unshare -n bash "$0" "$@"
+fi
+ip link set lo up
+# shellcheck source=tests/system/lib/lib.sh
+. "$(dirname "$0")/../lib/lib.sh"
+stores=$(cd "$(dirname "$0")/../../stores" && pwd)
+# shellcheck source=tests/stores/tree.sh
+. "$stores/tree.sh"
+
+unpack() { tar -C "$T" -xJf "$stores/$1.tar.xz"; }
+up() { "$PAXFS" local up --data "$T/data" --mount "$MNT"; }
+same_tree() {
+	list_tree "$MNT" >"$T/list"
+	diff -u "$stores/$1.list" "$T/list"
+}
+# kinds_mended: what fsck --repair found, a word each
+kinds_mended() {
+	"$PAXFS" fsck --repair -o json --endpoints "$(store_endpoints)" >"$T/fsck" || [ $? -eq 1 ]
+	grep -o '"kind":"[^"]*"' "$T/fsck" | sort -u | tr '\n' ' '
+}
+has_its_past() { # as make_past left it
+	PAXFS_ENDPOINTS=$(store_endpoints)
+	export PAXFS_ENDPOINTS
+	[ "$(group_of "$MNT/docs")" = 3 ]
+	for snapshot in before after; do
+		"$PAXFS" get --at $snapshot docs/past | grep -x "$snapshot the move"
+		"$PAXFS" get --at $snapshot docs/numbers | cmp - "$MNT/docs/numbers"
+	done
+	"$PAXFS" fsck
+}
+takes_cells() { # new blocks replace some of the old ones in a file
+	head -c 256K /dev/urandom >"$T/new"
+	for file in "$T/numbers" "$MNT/docs/numbers"; do
+		dd if="$T/new" of="$file" bs=256K seek=1 conv=notrunc,fsync status=none
+	done
+	[[ $(stat -f -c %T "$T") == @(ext*|xfs) ]] || { skip "no block files: TMPDIR is not on ext4 or XFS" && return; }
+	data_files 1 "$T/new" 0 | grep /blocks/
+}
+mixes_blobs_and_cells() {
+	cp "$MNT/docs/numbers" "$T/numbers"
+	until_true 20 takes_cells
+	"$PAXFS" local down --data "$T/data"
+	up
+	cmp "$T/numbers" "$MNT/docs/numbers"
+	[ "$1" -lt 3 ] || "$PAXFS" get --at after docs/numbers | cmp - <(seq 200000)
+	"$PAXFS" scrub --wait --endpoints "$(store_endpoints)"
+	rm "$MNT/docs/numbers" "$MNT/many/numbers.too"
+	"$PAXFS" fsck --endpoints "$(store_endpoints)"
+}
+has_its_volume() { # as make_volume left it
+	"$PAXFS" volume ls -o json >"$T/volumes" && jq -e '.volumes[0] | .path == "/volume" and .quota_bytes == 10485760
+		and .quota_inodes == 100 and .used_inodes == 3 and .used_bytes > 524288' "$T/volumes"
+}
+upgrades_from() { # upgrades_from LEVEL: of a stopped store
+	[ "$1" -ge 4 ] || [ ! -e "$T/data/n1/blocks" ] # the way back is open
+	up >"$T/said"
+	grep 'upgrade --finish' "$T/said"
+	"$PAXFS" upgrade --endpoints "$(store_endpoints)" | grep "^level $1 is in force"
+	"$PAXFS" upgrade --finish --endpoints "$(store_endpoints)" | grep "^level $NEWEST_LEVEL is in force"
+}
+opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no others
+	unpack "$1"
+	up
+	same_tree "$1"
+	[ "$(kinds_mended)" = "$2" ] || die "fsck found: $(cat "$T/fsck")"
+	"$PAXFS" fsck --endpoints "$(store_endpoints)"
+	cp -a "$MNT/docs" "$MNT/copy"
+	"$PAXFS" local down --data "$T/data"
+	upgrades_from "$3"
+	diff -r "$MNT/docs" "$MNT/copy"
+	rm -rf "$MNT/copy"
+	same_tree "$1"
+	[ "$3" -lt 3 ] || has_its_past
+	[ "$3" -lt 4 ] || until_true 20 has_its_volume
+	[ "$3" -lt 5 ] || "$PAXFS" scrub --recount | grep 'no tally has changed'
+	mixes_blobs_and_cells "$3"
+	"$PAXFS" local down --data "$T/data"
+	rm -rf "$T/data"
+}
+# Version 1 did not note which files have holes.
+test_format1() { opens_whole format1 '"kind":"holes-unmarked" ' 1; }
+test_format2() { opens_whole format2 '' 1; }
+test_level2() { opens_whole level2 '' 2; }
+test_level3() { opens_whole level3 '' 3; }
+test_level4() { opens_whole level4 '' 4; }
+test_level5() { opens_whole level5 '' 5; }
+run_tests

@@ -41,6 +41,12 @@ run_one() {
 	fi
 }
 
+# Real nodes and engines wait for timers. If one of them began last, the other processors would stand idle.
+long_ones_first() {
+	awk '{ print /kv_node_(repair|patch|snapshot)_|kv_engine_scans_/ ? 0 : /scenario\/|kv_engine_/ ? 1 : 2, $0 }' |
+		sort -s -k1,1 | cut -d' ' -f2-
+}
+
 if [ "${1:-}" = --one ]; then
 	# Tests stop servers and start them again on the same port. In a network namespace of its own, which needs
 	# root, no other test can take a port meanwhile.
@@ -55,7 +61,7 @@ shift
 rm -rf "$build/test-logs"
 mkdir -p "$build/test-logs"
 if [ $# -gt 0 ]; then
-	printf '%s\0' "$@" | xargs -0 -n 1 -P "${JOBS:-2}" "$0" --one "$build"
+	printf '%s\n' "$@" | long_ones_first | xargs -d '\n' -n 1 -P "${JOBS:-2}" "$0" --one "$build"
 fi
 
 passed=0

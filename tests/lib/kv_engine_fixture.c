@@ -39,9 +39,8 @@ int ef_try_open(struct engine_fixture *f, struct msg *m)
 
 void ef_open_rocks(struct engine_fixture *f)
 {
-	*f = (struct engine_fixture){.dir = "/tmp/paxfs-engine-XXXXXX"};
-	if (!mkdtemp(f->dir))
-		abort();
+	*f = (struct engine_fixture){0};
+	scratch_make_on_disk(f->dir, sizeof(f->dir), "engine");
 	ef_reopen(f);
 }
 

@@ -16,6 +16,7 @@
 #include "kv/access/token.h"
 #include "kv/roster/access_call.h"
 #include "tests/lib/check.h"
+#include "tests/lib/scratch.h"
 
 #define ATTEMPT_NS (500 * NS_PER_MS)
 #define PAUSE_NS   (5 * NS_PER_MS)
@@ -167,8 +168,8 @@ void kvf_open(struct kvf *f, unsigned nodes, const struct kv_node_config *cfg)
 	struct net_secret *key = net_secret_random();
 
 	memset(f, 0, sizeof(*f));
-	snprintf(f->root, sizeof(f->root), "/tmp/paxfs-kv-XXXXXX");
-	if (!mkdtemp(f->root) || nodes > KVF_NODES_MAX)
+	scratch_make_on_disk(f->root, sizeof(f->root), "kv");
+	if (nodes > KVF_NODES_MAX)
 		abort();
 	kv_node_config_default(&f->cfg);
 	if (cfg)

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 /* How many of @count random cases to run: all, or a fifth with SAMPLE=1 in the environment.
- * `make test-full` sets that under the sanitizers, because its plain run has the same cases. */
+ * `make test` sets that. `make test-full` does so only under the sanitizers. */
 static inline unsigned sample_of(unsigned count)
 {
 	return getenv("SAMPLE") ? (count + 4) / 5 : count;

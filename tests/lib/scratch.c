@@ -8,12 +8,22 @@
 
 #include "base/check.h"
 
+static void make_in(const char *where, char *path, size_t size, const char *name)
+{
+	if (!where || access(where, W_OK) != 0 ||
+	    (size_t)snprintf(path, size, "%s/paxfs-%s-XXXXXX", where, name) >= size)
+		CHECK((size_t)snprintf(path, size, "/tmp/paxfs-%s-XXXXXX", name) < size);
+	CHECK(mkdtemp(path) != NULL);
+}
+
 void scratch_make(char *path, size_t size, const char *name)
 {
-	const char *where = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
+	make_in("/dev/shm", path, size, name);
+}
 
-	CHECK((size_t)snprintf(path, size, "%s/paxfs-%s-XXXXXX", where, name) < size);
-	CHECK(mkdtemp(path) != NULL);
+void scratch_make_on_disk(char *path, size_t size, const char *name)
+{
+	make_in(getenv("TMPDIR"), path, size, name);
 }
 
 static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)

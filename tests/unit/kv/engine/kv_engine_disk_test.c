@@ -440,7 +440,8 @@ static void a_directory_has_one_user(void)
 	pid = child_start("--open", "", &fd);
 	status = child_end(pid, fd, out, sizeof(out));
 	CHECK_TRUE(WIFEXITED(status) && WEXITSTATUS(status) == 2);
-	CHECK_CONTAINS(out, "LOCKED: engine /tmp/paxfs-engine-");
+	CHECK_CONTAINS(out, "LOCKED: engine /");
+	CHECK_CONTAINS(out, fx.dir);
 	CHECK_CONTAINS(out, "another process has it open");
 	ef_shut(&fx);
 	pid = child_start("--open", "", &fd);

@@ -17,6 +17,7 @@
 #include "tests/lib/fault_every.h"
 #include "tests/lib/forked.h"
 #include "tests/lib/kv_engine_fixture.h"
+#include "tests/lib/sample.h"
 #include "tests/lib/scratch.h"
 #include "tests/unit/nth_files.h"
 
@@ -28,7 +29,7 @@
 #ifdef __SANITIZE_ADDRESS__
 #define SPREAD 1u /* of the points: fewer, where each takes long */
 #else
-#define SPREAD 4u
+#define SPREAD sample_of(4)
 #endif
 
 /* ---- in the child ---- */

@@ -180,7 +180,7 @@ RUN_ALL = BUILD=$(BUILD) JOBS=$(JOBS) MAKE="$(MAKE)" tests/run_all.sh
 check: ## For the edit loop: lints, unit tests, some simulator seeds (no root)
 	@$(RUN_ALL) check
 
-test: ## Install what is missing, build, and test each promise and feature in under 15 minutes (as root)
+test: ## Install what is missing, build, and test each promise and feature in under 10 minutes (as root)
 	@$(GIVE_BACK) $(RUN_ALL) quick
 
 test-full: ## The same with sanitizers, mutants, models and all system tests (as root)
@@ -199,10 +199,14 @@ test-system-quick: all helpers ## Run the system tests of tests/system/quick.lis
 lint: ## Check layering, sizes, names, purity, READMEs, this list and shell scripts
 	@BUILD=$(BUILD) JOBS=$(JOBS) tests/lint/run.sh
 
-.PHONY: lint-c lint-clang
+.PHONY: lint-c lint-clang lint-record
 ANALYSE = BUILD=$(BUILD) JOBS=$(JOBS) tests/lint/analyse.sh
 lint-c: ## cppcheck and clang-tidy over the C files that are younger than these checks (FILES="...": these)
 	@$(ANALYSE) $(if $(filter command line,$(origin FILES)),$(FILES))
+
+lint-record: export override LINT_FILES :=
+lint-record: lint lint-c ## Analyse all files, and list them in tests/lint/analysed.list as no longer new
+	@bash -c '. tests/lint/common.sh && record_analysed'
 
 lint-clang: ## Check that clang accepts all C files, also with the additions of glibc 2.43
 	@CONVERSION="$(CONVERSION_clang)" $(ANALYSE) --clang $(WARN_clang)

@@ -30,7 +30,7 @@ for name in $PARTS; do
 	seeds) part seeds env FRESH=1 PAXFS_ALL_FRAMES=1 "${make_part[@]}" test-unit \
 		TEST_BIN="$(printf "$BUILD/tests/%s_test " "${seeded[@]}")" || true ;;
 	fuzz) part fuzz "${make_part[@]}" fuzz-smoke || true ;;
-	lint-c) part lint-c "${make_part[@]}" TIDY_STEPS=225000 CPPCHECK_ALL=1 LINT_SECONDS=600 lint-c || true ;;
+	lint-c) part lint-c "${make_part[@]}" TIDY_STEPS=225000 CPPCHECK_ALL=1 LINT_FILES=500 lint-c || true ;;
 	asan | lint | models) part "$name" "${make_part[@]}" "$name" || true ;;
 	mutants) part mutants env PICK="${PICK:-5}" "${make_part[@]}" mutants || true ;;
 	nemesis | pages | cache-close | cache-fsync | txn-faults | troubles | closed | spread | growth | failpoints | late-jobs)

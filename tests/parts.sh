@@ -6,6 +6,7 @@ passed=0
 failed=0
 skips=()
 times=()
+build_began= # the value of SECONDS when the part `build` began, if that had to build everything
 failures=()
 TIMEFORMAT='%0R %0U %0S'
 
@@ -109,6 +110,8 @@ parts_end() { # parts_end [REASON...]: what was not run, and why; then it is a f
 	grep -ahoE '[a-z-]+: [0-9]+ files analysed.*' "$logs"/*.log || true
 	printf '%s\n' "${skips[@]}" "${#skips[@]} skipped"
 	printf 'seconds (of processors): %s\n' "$(printf '%s, ' "${times[@]}")in all $SECONDS"
+	[ -z "$build_began" ] || awk -v all=$((SECONDS - build_began)) \
+		'END { if ($1 > 0) printf "the run took %.1f times as long as its build\n", all / $1 }' "$logs/build.time"
 	for name in "${failures[@]}"; do
 		grep -a -m 3 FAIL "$logs/$name.log" | tr -s ' ' | sed "s/^ */$name: /" || true
 	done

@@ -25,9 +25,11 @@ JOBS=${JOBS:-2}
 make_part=("${MAKE:-make}" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
 not_run=()
 
-# Each of the three analysers takes the most recently changed files for so long; in a full run, it takes all.
-lint_seconds=${LINT_SECONDS:-25}
-[ "$size" != full ] || lint_seconds=
+# The analysers take so many of the newest files (tests/lint/common.sh); in a full run, they take all.
+lint_scripts=${LINT_FILES:-12}
+lint_sources=${LINT_FILES:-30}
+[ "$size" != full ] || lint_scripts='' lint_sources=''
+sampled=(tests/scratch_disk.sh env SAMPLE=1)
 
 build() {
 	local targets=(all tests "$BUILD/paxfs-sim")
@@ -37,13 +39,14 @@ build() {
 		targets+=(helpers)
 	fi
 	[ "$size" != full ] || targets+=("$BUILD/paxfs-scale" releases asan-build tsan-build)
+	[ -e "$BUILD/libbase.a" ] || build_began=$SECONDS
 	part build "${make_part[@]}" "${targets[@]}"
 }
 
 # In lanes side by side, because some of these use only one processor.
 without_deadlines() {
-	lane_add lint lint "${make_part[@]}" LINT_SECONDS="$lint_seconds" lint
-	[ "$size" = check ] || lane_add lint lint-c "${make_part[@]}" LINT_SECONDS="$lint_seconds" lint-c
+	lane_add lint lint "${make_part[@]}" LINT_FILES="$lint_scripts" lint
+	[ "$size" = check ] || lane_add lint-c lint-c "${make_part[@]}" LINT_FILES="$lint_sources" lint-c
 	if [ "$size" = full ]; then
 		lane_add sim sim "${make_part[@]}" sim-test
 		lane_add sim mutants "${make_part[@]}" mutants-quick
@@ -58,17 +61,20 @@ without_deadlines() {
 }
 
 unit_tests() {
+	if [ "$size" != full ]; then
+		part unit "${sampled[@]}" "${make_part[@]}" test-unit || true
+		return
+	fi
 	part unit "${make_part[@]}" test-unit || true
-	[ "$size" = full ] || return 0
 	# Recording the callers of each allocation is slow. With fewer than two frames, ASan reports no leaks.
-	part asan env SAMPLE=1 ASAN_OPTIONS="malloc_context_size=2:${ASAN_OPTIONS:-}" "${make_part[@]}" asan || true
+	part asan "${sampled[@]}" ASAN_OPTIONS="malloc_context_size=2:${ASAN_OPTIONS:-}" "${make_part[@]}" asan || true
 	part tsan-units "${make_part[@]}" tsan-units || true
 }
 
 # These mostly wait for disks and timeouts, so two lanes share the processors.
 on_mounts() {
-	lane_add mounts posix "${make_part[@]}" test-posix
 	if [ "$size" = full ]; then
+		lane_add mounts posix "${make_part[@]}" test-posix
 		lane_add mounts suites "${make_part[@]}" suites-quick
 		lane_add mounts posix-close env MOUNT_OPTIONS=cache=close "${make_part[@]}" test-posix
 		lane_add mounts suites-close env MOUNT_OPTIONS=cache=close "${make_part[@]}" suites-quick SUITES=editor
@@ -77,7 +83,8 @@ on_mounts() {
 		lane_add mounts tsan-mounts "${make_part[@]}" tsan-mounts
 		lane_add system system env NEMESIS_SEED="${NEMESIS_SEED:-1}" "${make_part[@]}" test-system
 	else
-		lane_add system system "${make_part[@]}" test-system-quick
+		lane_add mounts posix tests/scratch_disk.sh "${make_part[@]}" test-posix
+		lane_add system system tests/scratch_disk.sh env LANES="${LANES:-4}" "${make_part[@]}" test-system-quick
 	fi
 	lanes_run
 }

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Static analysis (`make lint-c`): cppcheck and clang-tidy over FILE..., or over all C files but those of
 # old_files.list that have no new code since 0.4.0. Findings are mended, or left out with a reason: in .clang-tidy,
-# cppcheck.suppress, or at the line (NOLINT, cppcheck-suppress). common.sh explains stamps and LINT_SECONDS.
+# cppcheck.suppress, or at the line (NOLINT, cppcheck-suppress). common.sh explains stamps and LINT_FILES.
 #
 #   analyse.sh [FILE...]
 #   analyse.sh --clang FLAG...   `make lint-clang`: clang parses all C files, as if glibc were new
@@ -54,7 +54,8 @@ else
 	files=$(grep -xFf <(without_old_files <<<"$all" && new_code_since 11f7e6d7 2>/dev/null) <<<"$all")
 	[ $# -eq 0 ] || files=$(printf '%s\n' "$@")
 	[ -n "${CPPCHECK_ALL:-}" ] || all=$files
-	run arrayIndexOutOfBounds "$(cat tests/lint/cppcheck.*)" \
+	# cppcheck is three times as fast as clang-tidy.
+	LINT_FILES=${LINT_FILES:+$((3 * LINT_FILES))} run arrayIndexOutOfBounds "$(cat tests/lint/cppcheck.*)" \
 		cppcheck -q --std=c11 --error-exitcode=1 --inline-suppr --enable=warning,portability \
 		--library=posix,gnu,tests/lint/cppcheck.cfg --suppressions-list=tests/lint/cppcheck.suppress \
 		--template='{file}:{line}: {message} [{id}]' -DPAXFS_BASE_CHECK_H "${flags[@]}" {} <<<"$all"

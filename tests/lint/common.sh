@@ -8,6 +8,7 @@
 KV_DRIVERS='^kv/(engine/|node/([a-z]+/)?(datadir|node|snapshot_(source|fetch|kinds|cells)|patch_fetch))'
 KV_PURE_NODES='^kv/node/node_wire'
 
+ANALYSED=${BASH_SOURCE[0]%/*}/analysed.list
 problems=0
 
 # problem FILE:LINE: TEXT...
@@ -25,6 +26,28 @@ c_files() {
 	done | sort
 }
 
+tree_files() { # tree_files TEST...: of find; without C files and what is built
+	find . \( -path ./.git -o -path './build*' -o -path ./run -o -name '*.[chod]' \) -prune \
+		-o -type f -size -200k "$@" -printf '%P\0'
+}
+
+# *.sh, *.bash, and files that begin with a shell's #! line.
+shell_files() {
+	{
+		tree_files \( -name '*.sh' -o -name '*.bash' \) | tr '\0' '\n'
+		tree_files ! -name '*.sh' ! -name '*.bash' |
+			xargs -0r awk 'FNR == 1 && /^#!.*(\/|[ ])(ba|da)?sh([ ]|$)/ { print FILENAME } { nextfile }'
+	} | sort
+}
+
+record_analysed() {
+	{
+		echo '# Hashes of the C files and scripts at the last "make lint-record". "make test" analyses all others first.'
+		{ c_files "${CODE_FOLDERS[@]}" | grep '\.c$' && shell_files; } | fingerprints | cut -d' ' -f1 |
+			LC_ALL=C sort -u | xargs -n 13
+	} >"$ANALYSED"
+}
+
 without_old_files() { # filters names of files
 	awk 'NR == FNR { if (!/^#/) for (i = 1; i <= NF; i++) old[$i]; next } !($NF in old)' \
 		"${BASH_SOURCE[0]%/*}/old_files.list" FS=/ -
@@ -39,45 +62,49 @@ new_code_since() {
 	in_hunks && /^\+./ && !/^.#include/ && !seen[file]++ { print file }'
 }
 
-# Sorts names of files: uncommitted ones first, then by their last commit, and without history by their times.
+fingerprints() { xargs -r sha1sum | sed -E 's/^(.{8})[^ ]* /\1/'; } # turns each line FILE into HASH FILE
+
+# Sorts names of files. Those whose contents are not in analysed.list come first, which needs no history. Both
+# halves have uncommitted files first, then go by the last commit, then by name.
 newest_first() {
 	local files
 
-	files=$(cat)
+	files=$(LC_ALL=C sort)
 	{
 		{
 			git ls-files --others --exclude-standard && git diff --name-only HEAD &&
 				git log -n 300 --min-parents=1 --format= --name-only -M90% --diff-filter=AM
 		} 2>/dev/null || true
-		xargs -r ls -t <<<"$files"
-	} | grep -xFf <(echo "$files") | awk '!seen[$0]++'
+		echo "$files"
+	} | grep -xFf <(echo "$files") | awk '!seen[$0]++' | fingerprints |
+		awk 'FILENAME == ARGV[1] { for (i = 1; i <= NF; i++) old[$i]; next } { print ($1 in old), $2 }' \
+			"$ANALYSED" - | sort -s -k1,1 | cut -d' ' -f2
 }
 
 # analyse_each SETTINGS COMMAND... <FILES: runs the command for each file, which stands for {}, JOBS at a time.
 # Prints a line of counts, then the findings.
 #
 # A clean file gets a stamp in STAMPS (BUILD/stamps), and is left out until its key changes (keys.pl). Each file
-# has a process of its own, so its verdict does not depend on the others. After LINT_SECONDS, no further file begins.
+# has a process of its own, so its verdict does not depend on the others. With LINT_FILES=n, it takes only the
+# newest n files that have no stamp.
 analyse_each() (
 	local files keys key file queue=() stamped=0 status=0 analysed
-	export stamps=${STAMPS:-${BUILD:-build}/stamps}/$2 work end=
+	export stamps=${STAMPS:-${BUILD:-build}/stamps}/$2 work
 
 	work=$(mktemp -d) && mkdir -p "$stamps" || exit
 	trap 'rm -rf "$work"' EXIT
-	files=$(if [ -n "${LINT_SECONDS:-}" ]; then newest_first; else cat; fi)
+	files=$(if [ -n "${LINT_FILES:-}" ]; then newest_first; else cat; fi)
 	keys=$(perl "${BASH_SOURCE[0]%/*}/keys.pl" "$* $("$2" --version | grep '[0-9]\.[0-9]')" <<<"$files") || exit
 	while read -r key file; do
 		if [ -e "$stamps/$key" ]; then stamped=$((stamped + 1)); else queue+=("$key $file"); fi
 	done <<<"$keys"
-	[ -z "${LINT_SECONDS:-}" ] || end=$((EPOCHSECONDS + LINT_SECONDS))
 	# shellcheck disable=SC2016 # expanded by the shells that xargs starts
-	printf '%s\n' "${queue[@]}" | xargs -r -P "${JOBS:-2}" -I @@ bash -c '
-		[ -z "$end" ] || [ "$EPOCHSECONDS" -lt "$end" ] || exit 0
+	printf '%s\n' "${queue[@]:0:${LINT_FILES:-${#queue[@]}}}" | xargs -r -P "${JOBS:-2}" -I @@ bash -c '
 		key=${0%% *}
 		"${@/#\{\}/${0#* }}" >"$work/$key" 2>&1 || exit 1
 		: >"$work/$key" >"$stamps/$key"' @@ "${@:2}" || status=1
 	analysed=$(find "$work" -type f | wc -l)
-	echo "$2: $analysed files analysed, $stamped unchanged, $((${#queue[@]} - analysed)) left for lack of time"
+	echo "$2: $analysed files analysed, $stamped unchanged, $((${#queue[@]} - analysed)) left for later runs"
 	find "$work" -type f -exec cat {} +
 	exit $status
 )

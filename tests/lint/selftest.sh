@@ -6,7 +6,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 failures=0
-unset LINT_SECONDS CPPCHECK_ALL
+unset LINT_FILES CPPCHECK_ALL
 export STAMPS=$tmp/stamps
 
 # A small tree without flaws.
@@ -64,8 +64,8 @@ selects_files() (
 	echo good | tee a.c b.c c.c >inner.h
 	echo '#include "outer.h"' >>a.c
 	echo '#include "inner.h"' >outer.h
-	is "no time" "0 0 3" "$(LINT_SECONDS=0 counts)"
-	is "no stamps" "3 0 0" "$(LINT_SECONDS=600 counts)"
+	is "one file" "1 0 2" "$(LINT_FILES=1 counts)"
+	is "the rest" "2 1 0" "$(LINT_FILES=9 counts)"
 	cp -r . ../copy && cd ../copy || exit
 	is "a copy" "0 3 0" "$(counts)"
 	is "other settings" "3 0 0" "$(counts other)"
@@ -75,10 +75,13 @@ selects_files() (
 	is "a finding" "1 2 0 1" "$(counts)"
 	is "the finding again" "1 2 0 1" "$(counts)"
 
-	touch -d 2001-01-01 a.c && touch -d 2002-01-01 c.c || exit
-	is "no history" "b.c c.c a.c" "$(order)"
+	ANALYSED=$tmp/analysed CODE_FOLDERS=(.)
+	record_analysed && echo new >>b.c && touch c.c || exit
+	is "no history" "b.c a.c c.c" "$(order)"
 	git init -q && commit && echo >>a.c && commit && echo >>c.c && touch b.c || exit
 	is "history" "c.c a.c b.c" "$(order)"
+	record_analysed && echo >>b.c && commit && git clone -q --depth 1 "file://$PWD" ../shallow || exit
+	is "a shallow clone" "b.c a.c c.c" "$(cd ../shallow && order)"
 	is "old files" base/young_buf.c "$(printf '%s\n' {base,moved}/buf.c base/young_buf.c | without_old_files)"
 	finish
 )

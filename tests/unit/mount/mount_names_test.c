@@ -1,10 +1,14 @@
 /* Which names the kernel may keep, and how long the gate holds an answer. Time is virtual. */
 #include <linux/fuse.h>
 #include <stdio.h>
+#include <time.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "mount/mount_internal.h"
+#include "mount/pages/mount_pages.h"
 #include "tests/lib/fiber_case.h"
+#include "tests/lib/wrap.h"
 
 enum { ROOT = 1, PARENT, OTHER, CHILD };       /* inodes */
 enum { WALKER = 100, MOVER, HIDDEN };	       /* threads */
@@ -25,11 +29,6 @@ static struct world {
 	fs_ino expired;
 	bool done;
 } world;
-
-#define WRAP(type, name, ...)                                                                      \
-	type __wrap_##name(__VA_ARGS__);                                                           \
-	type __wrap_##name(__VA_ARGS__)
-#define UNUSED __attribute__((unused))
 
 WRAP(int, clock_gettime, UNUSED clockid_t id, struct timespec *t)
 {

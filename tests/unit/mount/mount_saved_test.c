@@ -2,6 +2,7 @@
  * load runs in a process of its own, because a server never cleans up after one. */
 #include "mount/handover/mount_saved.h"
 
+#include <stdio.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -139,6 +140,154 @@ static void the_state_of_0_5_0_loads(void)
 	CHECK_OK(run(check_contents));
 }
 
+/* ---- a further upgrade ---- */
+
+static struct mount_pages *open_file(void)
+{
+	const struct mount_request *waiter = TAILQ_FIRST(&mt.pause.parked);
+
+	return mount__pages_of(&mt, mount__slot_request(&mt, waiter->slot)->nodeid);
+}
+
+static void upgrade(void)
+{
+	struct handover_state *state = mt.state;
+	struct buf next = BUF_INIT;
+
+	mount__save(&mt, fs_part, &next);
+	saved = next;
+	memset(&mt, 0, sizeof(mt));
+	mt.state = state;
+	CHECK(load() == 0);
+}
+
+static void upgrade_unchanged(void *ctx)
+{
+	struct buf before = saved;
+	int surplus[256] = {0}; /* of each byte, because the order of open files may change */
+
+	(void)ctx;
+	CHECK(load() == 0);
+	upgrade();
+	CHECK(saved.len == before.len);
+	for (size_t i = 0; i < saved.len - 4; i++) {
+		surplus[saved.data[i]]++;
+		surplus[before.data[i]]--;
+	}
+	for (unsigned i = 0; i < 256; i++)
+		CHECK(surplus[i] == 0);
+	_exit(0);
+}
+
+static void a_successor_saves_all_that_it_has_loaded(void)
+{
+	CHECK_OK(run(upgrade_unchanged));
+}
+
+struct field {
+	const char *name; /* NULL: the list has ended */
+	uint8_t *bytes;
+	size_t size;
+};
+#define FIELD(member) {#member, (uint8_t *)&(member), sizeof(member)}
+
+static struct field field_at(unsigned index)
+{
+	struct mount_pages *p = open_file();
+	struct mount_inode *e = p->inode;
+	struct fs_attr *root = &mt.root.last;
+	const struct field all[] = {
+		FIELD(mt.root.old),
+		FIELD(mt.pages.no_handles),
+		FIELD(mt.views->nonce),
+		FIELD(mt.views->started_s),
+		FIELD(mt.views->snapshots.version),
+		FIELD(mt.views->snapshots.last_position),
+		FIELD(mt.calls->digest.instance),
+		FIELD(mt.calls->started_ns),
+		FIELD(root->ino),
+		FIELD(root->mode),
+		FIELD(root->nlink),
+		FIELD(root->uid),
+		FIELD(root->gid),
+		FIELD(root->size),
+		FIELD(root->blocks),
+		FIELD(root->atime_ns),
+		FIELD(root->mtime_ns),
+		FIELD(root->ctime_ns),
+		FIELD(e->lookups),
+		FIELD(e->version),
+		FIELD(e->size_min),
+		FIELD(e->size_max),
+		FIELD(e->mtime_ns),
+		FIELD(e->mode),
+		FIELD(e->uid),
+		FIELD(e->gid),
+		FIELD(e->filled),
+		FIELD(e->uncopied),
+		FIELD(p->reads_pages),
+		FIELD(p->atime_due),
+		FIELD(p->lost_privileges),
+		FIELD(p->outsider),
+		FIELD(p->stale.to),
+		FIELD(p->stale.from),
+		FIELD(p->cutter),
+		FIELD(p->sync_err),
+		FIELD(p->fills.count),
+		FIELD(p->fills.at_answer),
+		FIELD(p->fills.at_writer),
+		FIELD(p->fills.writer),
+		FIELD(p->fills.last[MOUNT_FILLS - 1].to),
+		FIELD(p->fills.last[MOUNT_FILLS - 1].from),
+		{0},
+	};
+
+	return all[index];
+}
+
+/* Inverts one field after the other. Most of them are 0 in the stored states. */
+static void upgrade_after_each_change(void *ctx)
+{
+	struct field f;
+
+	(void)ctx;
+	CHECK(load() == 0);
+	for (unsigned i = 0; (f = field_at(i)).name; i++) {
+		uint8_t expected[sizeof(uint64_t)];
+
+		for (size_t at = 0; at < f.size; at++)
+			expected[at] = f.bytes[at] ^= f.size == sizeof(bool) ? 1 : 0xff;
+		upgrade();
+		if (memcmp(field_at(i).bytes, expected, f.size) != 0)
+			(void)fprintf(stderr, "%s is lost\n", f.name);
+	}
+	_exit(0);
+}
+
+static void each_field_reaches_the_successor(void)
+{
+	CHECK_OK(run(upgrade_after_each_change));
+}
+
+static void upgrade_with_error(void *ctx)
+{
+	(void)ctx;
+	CHECK(load() == 0);
+	open_file()->sync_err = ERR_QUOTA;
+	upgrade();
+	for (struct mount_handle *h = NULL; (h = mount__handle_next(&mt, h)) != NULL;)
+		CHECK(-h->shared->write_error == (h->shared->node == open_file()->ino ? ERR_QUOTA : 0));
+	_exit(0);
+}
+
+/* Only the handles outlive a crash of the successor. */
+static void an_unreported_error_reaches_the_handles(void)
+{
+	CHECK_OK(run(upgrade_with_error));
+}
+
+/* ---- bad states ---- */
+
 static void a_later_version_is_refused(void)
 {
 	saved.data[0] = MOUNT_SAVED_VERSION + 1;
@@ -196,6 +345,9 @@ static void no_damage_crashes_the_loader(void)
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, version_1_loads),
 	CHECK_TEST_WITH(setup_0_5_0, teardown, the_state_of_0_5_0_loads),
+	CHECK_TEST_WITH(setup_0_5_0, teardown, a_successor_saves_all_that_it_has_loaded),
+	CHECK_TEST_WITH(setup_0_5_0, teardown, each_field_reaches_the_successor),
+	CHECK_TEST_WITH(setup_0_5_0, teardown, an_unreported_error_reaches_the_handles),
 	CHECK_TEST_WITH(setup, teardown, a_later_version_is_refused),
 	CHECK_TEST_WITH(setup, teardown, the_checksum_finds_a_flipped_bit),
 	CHECK_TEST_WITH(setup, teardown, the_tables_must_agree),

@@ -1,0 +1,10 @@
+/* Replaces a function for callers in other files. tests/unit/wrap.mk names it to the linker. */
+#ifndef PAXFS_TESTS_LIB_WRAP_H
+#define PAXFS_TESTS_LIB_WRAP_H
+
+#define WRAP(type, name, ...)                                                                      \
+	__typeof__(name) __wrap_##name;                                                            \
+	type __wrap_##name(__VA_ARGS__)
+#define UNUSED __attribute__((unused))
+
+#endif

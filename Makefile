@@ -264,7 +264,7 @@ deps: ## Install missing Debian packages (asks sudo when not root)
 up: ## Start NODES=3 nodes, GROUPS=16 groups in DATA=dir, mounted at MNT=dir with MOUNT_OPTIONS=a,b (sudo make up)
 	@./deps.sh build
 	@$(GIVE_BACK) $(MAKE) --no-print-directory -j$(JOBS) BUILD=$(BUILD) all
-	@$(BUILD)/paxfs local up --data $(DATA) --mount $(MNT) $(if $(NODES),--nodes $(NODES)) \
+	@$(BUILD)/paxfs local up --data $(DATA) --mount $(MNT) --try-mount $(if $(NODES),--nodes $(NODES)) \
 		$(if $(GROUPS),--groups $(GROUPS)) $(if $(MOUNT_OPTIONS),--mount-options '$(MOUNT_OPTIONS)')
 
 down: ## Unmount and stop what `make up` started; the data stays

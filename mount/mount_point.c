@@ -23,6 +23,7 @@
 #include "base/mem.h"
 #include "mount/handover/anchor_link.h"
 #include "mount/mount_internal.h"
+#include "mount/mount_refusal.h"
 #include "mount/mount_type.h"
 #include "mount/mount_watchdog.h"
 
@@ -166,9 +167,9 @@ static int check_device(struct msg *m)
 	}
 	if (errno == ENOENT || errno == ENODEV || errno == ENXIO)
 		return msg_set(m, ERR_UNSUPPORTED,
-			       "/dev/fuse is missing: load the kernel module (modprobe fuse), or "
-			       "give the container the device");
-	return msg_set(m, err_from_errno(errno), "cannot open /dev/fuse: %s", strerror(errno));
+			       MOUNT_NO_DEVICE ": load the kernel module (modprobe fuse), or "
+					       "give the container the device");
+	return msg_set(m, err_from_errno(errno), MOUNT_DEVICE_DENIED ": %s", strerror(errno));
 }
 
 int mount_check_point(const char *path, struct msg *m)

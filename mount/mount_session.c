@@ -26,6 +26,7 @@
 #include "mount/handover/mount_pause.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
+#include "mount/mount_refusal.h"
 #include "mount/mount_type.h"
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
@@ -261,7 +262,7 @@ static int mount_session(struct mount *mt)
 	if (err)
 		return err;
 	if (fuse_session_mount(mt->session, mt->cfg->mountpoint) != 0)
-		return msg_set(mt->msg, ERR_PERM, "cannot mount on %s: %s", mt->cfg->mountpoint,
+		return msg_set(mt->msg, ERR_PERM, MOUNT_DENIED " %s: %s", mt->cfg->mountpoint,
 			       geteuid() == 0 ? strerror(errno)
 					      : "not permitted (see fusermount3(1) and "
 						"user_allow_other in /etc/fuse.conf)");

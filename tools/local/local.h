@@ -9,6 +9,7 @@ struct local_args {
 	const char *data, *mount;
 	const char *mount_options; /* NULL: those of the last run; "": none */
 	const char *default_mount; /* of a new store without @mount, or NULL */
+	bool mount_optional;	   /* a machine that allows no mount gets the store without one */
 	bool json, force;
 };
 
@@ -22,6 +23,8 @@ int local_chown(const struct local_args *a);
 struct local_run {
 	struct local_store store;
 	char *old_mount, *old_options; /* of the last run, or NULL; owned */
+	char *refused_mount;	       /* where the machine allowed no mount, or NULL; owned */
+	struct msg refusal;	       /* why */
 	bool mounted, interrupted;
 	uint32_t started[LOCAL_NODES_MAX + 1], started_count; /* ids; 0: the mount */
 };
@@ -33,7 +36,7 @@ int local_check_options(const char *list, struct msg *m);
 int local_prepare(struct local_run *u, const char *data, const struct local_args *a, struct msg *m);
 int local_start_nodes(struct local_run *u, struct msg *m); /* those that do not run; an error */
 int local_start_all(struct local_run *u, struct msg *m);   /* an exit code; @m may say why */
-void local_tell_up(const struct local_store *s);
+void local_tell_up(const struct local_run *u, const struct local_args *a);
 char *local_make_dir(const char *path, struct msg *m); /* its absolute path, owned; NULL */
 
 bool local_denied(const struct local_store *s); /* another user's processes: not to be stopped */

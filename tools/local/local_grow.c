@@ -174,7 +174,7 @@ int local_grow(const struct local_args *a)
 	if (rc == CLI_OK)
 		rc = steer(&g, await_shares);
 	if (rc == CLI_OK)
-		local_tell_up(&g.run.store);
+		local_tell_up(&g.run, a);
 	local_run_release(&g.run);
 	local_store_release(&before);
 	return rc;

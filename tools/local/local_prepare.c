@@ -257,5 +257,6 @@ void local_run_release(struct local_run *u)
 {
 	mem_free(u->old_mount);
 	mem_free(u->old_options);
+	mem_free(u->refused_mount);
 	local_store_release(&u->store);
 }

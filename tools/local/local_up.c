@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "kv/node/node.h"
 #include "mount/mount.h"
+#include "mount/mount_refusal.h"
 #include "observe/exporter.h"
 #include "tools/cli/caller.h"
 #include "tools/ask/census.h"
@@ -358,6 +359,26 @@ static void forget_mount(struct local_run *u)
 		cli_error(0, "%s", m.text);
 }
 
+/* Drops an optional mount if the failure @m says that the machine allows none. Only the attempt can
+ * tell: capabilities, seccomp, AppArmor and fusermount3 all have a say. */
+static bool give_up_mount(struct local_run *u, const struct local_args *a, struct msg *m)
+{
+	static const char *const refusals[] = {MOUNT_NO_DEVICE, MOUNT_DEVICE_DENIED, MOUNT_DENIED};
+	const char *why = NULL;
+
+	for (size_t i = 0; i < sizeof(refusals) / sizeof(refusals[0]) && !why; i++)
+		why = strstr(m->text, refusals[i]);
+	if (!why || !a->mount_optional || !u->store.mount)
+		return false;
+	msg_set(&u->refusal, 0, "%s", why);
+	m->text[0] = '\0';
+	u->refused_mount = u->store.mount;
+	u->store.mount = NULL;
+	mem_free(u->store.mount_options);
+	u->store.mount_options = u->old_options ? mem_must_strdup(u->old_options) : NULL;
+	return true;
+}
+
 struct shape {
 	uint32_t level, groups; /* of data */
 };
@@ -385,8 +406,35 @@ static struct shape shape_of(const struct local_store *s)
 	return shape;
 }
 
-void local_tell_up(const struct local_store *s)
+static void tell_refusal(const struct local_run *u, const char *list, const char *command,
+			 const char *data)
 {
+	char *mount = caller_quoted(u->refused_mount), *options = list ? caller_quoted(list) : NULL;
+
+	printf("The store runs without a mount.\n"
+	       "  reason     %s\n"
+	       "  you need   /dev/fuse and the right to mount. Start a container with\n"
+	       "             --device /dev/fuse --cap-add SYS_ADMIN --security-opt apparmor=unconfined\n"
+	       "  mount it   %s%s local up --data %s --mount %s%s%s\n",
+	       u->refusal.text, geteuid() != 0 ? "sudo " : caller_sudo(), command, data, mount,
+	       options ? " --mount-options " : "", options ? options : "");
+	mem_free(mount);
+	mem_free(options);
+}
+
+static void tell_keys(const char *command, const char *endpoints)
+{
+	printf("Files are also keys, which need no mount:\n"
+	       "  export PAXFS_ENDPOINTS=%s\n"
+	       "  %s put greeting hello\n"
+	       "  %s get greeting\n"
+	       "  %s mput app/host=db1 app/port=5432    # all or none\n",
+	       endpoints, command, command, command);
+}
+
+void local_tell_up(const struct local_run *u, const struct local_args *a)
+{
+	const struct local_store *s = &u->store;
 	char *endpoints = local_store_endpoints(s), *command = caller_command();
 	char *data = caller_quoted(s->data);
 	const char *sudo = local_denied(s) ? "sudo " : caller_sudo();
@@ -398,7 +446,7 @@ void local_tell_up(const struct local_store *s)
 	if (s->mount)
 		printf("  mounted at %s%s%s\n", s->mount, s->mount_options ? " with " : "",
 		       s->mount_options ? s->mount_options : "");
-	else
+	else if (!u->refused_mount)
 		printf("  mount it   %s%s local up --data %s --mount %s.mnt\n", sudo, command, data,
 		       data);
 	if (s->nodes[0].metrics_port)
@@ -411,6 +459,10 @@ void local_tell_up(const struct local_store *s)
 		       "  %s%s upgrade --finish --endpoints %s\n",
 		       kv_features_above(shape.level, &(struct msg){0}), sudo, command, endpoints);
 	local_hint_owner(s);
+	if (u->refused_mount) {
+		tell_refusal(u, a->mount_options, command, data);
+		tell_keys(command, endpoints);
+	}
 	mem_free(endpoints);
 	mem_free(command);
 	mem_free(data);
@@ -422,8 +474,10 @@ static int up_locked(const char *data, const struct local_args *a)
 	struct msg m = {""};
 	int err = local_prepare(&u, data, a, &m), rc = cli_exit_code(err);
 
-	if (!err) {
+	if (!err || give_up_mount(&u, a, &m)) {
 		rc = local_start_all(&u, &m);
+		if (rc != CLI_OK && give_up_mount(&u, a, &m))
+			rc = local_start_all(&u, &m);
 		u.interrupted = u.interrupted || process_interrupted();
 		if (rc != CLI_OK && (u.interrupted || a->mount_options))
 			take_back(&u);
@@ -432,7 +486,7 @@ static int up_locked(const char *data, const struct local_args *a)
 		local_store_give(u.store.data, true);
 	}
 	if (rc == CLI_OK)
-		local_tell_up(&u.store);
+		local_tell_up(&u, a);
 	else if (!u.interrupted && m.text[0])
 		cli_error(0, "%s", m.text);
 	local_run_release(&u);

@@ -15,7 +15,7 @@
 
 static const char help[] =
 	"usage: paxfs local up     [--nodes N] [--groups G] [--data DIR] [--mount MNT]\n"
-	"                          [--mount-options O]\n"
+	"                          [--mount-options O] [--try-mount]\n"
 	"       paxfs local down   [--data DIR] [--force]\n"
 	"       paxfs local grow   [--data DIR] [--nodes N]\n"
 	"       paxfs local status [--data DIR] [-o json]\n"
@@ -157,6 +157,10 @@ int cmd_local(int argc, char **argv)
 		 "options of that mount, see mount.paxfs(8); later runs\n"
 		 "keep them, and `defaults` clears them",
 		 .text = &a.mount_options, .take = check_options, .offers = "@mount"},
+		{"--try-mount",
+		 "without /dev/fuse or the right to mount, start the store\n"
+		 "without a mount instead of failing",
+		 .set = &a.mount_optional},
 		{"-f, --force", "with `down`: neither ask nor wait", .set = &a.force},
 		{CLI_OUTPUT("with `status`: ", &a.json)},
 		{0}};
@@ -174,6 +178,8 @@ int cmd_local(int argc, char **argv)
 		return cli_usage("local", "--force works only with `down`");
 	if (a.mount_options && !parse_is(word, "up"))
 		return cli_usage("local", "--mount-options works only with `up`");
+	if (a.mount_optional && !parse_is(word, "up"))
+		return cli_usage("local", "--try-mount works only with `up`");
 	if (parse_is(word, "up"))
 		return local_up(&a);
 	if (parse_is(word, "grow") && !a.groups && !a.mount)

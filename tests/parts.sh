@@ -1,10 +1,14 @@
 # shellcheck shell=bash
 # Sourced by run_all.sh and hunt.sh: runs parts, each with a log, and adds up what they say. A part ends with a
 # line `N passed, N failed`; RESULTS gets `PART: N passed, N failed` for each. A line that begins with
-# `skip ` counts as a skipped test.
+# `skip ` counts as a skipped test, or as N if it says `: N cases: `. If it ends in `needs NEED` and the machine lacks
+# that, the results only count it, and with FAIL_ON_LACK=1 it is a failure too.
+# shellcheck source=tests/needs.sh
+. "$(dirname "${BASH_SOURCE[0]}")/needs.sh"
 passed=0
 failed=0
 skips=()
+declare -A skips_for=()
 times=()
 build_began= # the value of SECONDS when the part `build` began, if that had to build everything
 failures=()
@@ -20,7 +24,7 @@ parts_begin() { # parts_begin RESULTS
 
 # A part without a result line counts for nothing if it succeeds, and for one failure if not.
 note() { # note NAME STATUS
-	local name=$1 status=$2 line p=0 f=0 real user sys before=${#skips[@]}
+	local name=$1 status=$2 line p=0 f=0 real user sys count
 
 	line=$(grep -aE '^[0-9]+ passed, [0-9]+ failed$' "$logs/$name.log" | tail -1 || true)
 	if [ -n "$line" ]; then
@@ -30,7 +34,16 @@ note() { # note NAME STATUS
 	if [ "$status" -ne 0 ] && [ "$f" -eq 0 ]; then
 		f=1
 	fi
-	mapfile -t -O "$before" skips < <(sed -n "s/^ \{0,2\}skip  */skipped in $name: /p" "$logs/$name.log")
+	while read -r line; do
+		if lacks "${line##*: needs }"; then
+			count=1
+			[[ ! $line =~ :\ ([0-9]+)\ cases: ]] || count=${BASH_REMATCH[1]}
+			skips_for[$LACK]=$((${skips_for[$LACK]:-0} + count))
+			[ "${FAIL_ON_LACK:-}" != 1 ] || f=$((f + count))
+		else
+			skips+=("skipped in $name: $line")
+		fi
+	done < <(sed -n 's/^ \{0,2\}skip  *//p' "$logs/$name.log")
 	echo "$name: $p passed, $f failed" >>"$results"
 	[ "$f" -eq 0 ] || failures+=("$name")
 	passed=$((passed + p))
@@ -103,12 +116,19 @@ lanes_run() { # runs what lane_add has added, and waits for it
 }
 
 parts_end() { # parts_end [REASON...]: what was not run, and why; then it is a failure
-	local name reason
+	local name reason need skipped=${#skips[@]}
 
 	echo "==== results"
 	cat "$results"
 	grep -ahoE '[a-z-]+: [0-9]+ files analysed.*' "$logs"/*.log || true
-	printf '%s\n' "${skips[@]}" "${#skips[@]} skipped"
+	for need in $NEEDS; do
+		[ -n "${skips_for[$need]:-}" ] || continue
+		skips+=("${skips_for[$need]} skipped for lack of $need: $(remedy "$need")")
+		skipped=$((skipped + ${skips_for[$need]}))
+	done
+	printf '%s\n' "${skips[@]}" "$skipped skipped"
+	[ "${FAIL_ON_LACK:-}" != 1 ] || [ ${#skips_for[@]} -eq 0 ] ||
+		echo "FAIL_ON_LACK=1: each test that was skipped for a lack counts as failed"
 	printf 'seconds (of processors): %s\n' "$(printf '%s, ' "${times[@]}")in all $SECONDS"
 	[ -z "$build_began" ] || awk -v all=$((SECONDS - build_began)) \
 		'END { if ($1 > 0) printf "the run took %.1f times as long as its build\n", all / $1 }' "$logs/build.time"

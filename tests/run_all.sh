@@ -23,7 +23,6 @@ esac
 BUILD=${BUILD:-build}
 JOBS=${JOBS:-2}
 make_part=("${MAKE:-make}" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
-not_run=()
 
 # The analysers take so many of the newest files (tests/lint/common.sh); in a full run, they take all.
 lint_scripts=${LINT_FILES:-12}
@@ -38,6 +37,8 @@ build() {
 		part deps ./deps.sh "${size/quick/all}" || return
 		targets+=(helpers)
 	fi
+	probe_machine # with the programs of those packages
+	[ "$size" = check ] || echo "Probed for ${NEEDS// /, }. This machine lacks: ${LACKS:-nothing}."
 	[ "$size" != full ] || targets+=("$BUILD/paxfs-scale" releases asan-build tsan-build)
 	[ -e "$BUILD/libbase.a" ] || build_began=$SECONDS
 	part build "${make_part[@]}" "${targets[@]}"
@@ -91,13 +92,10 @@ on_mounts() {
 
 mkdir -p "$BUILD"
 parts_begin "$BUILD/test-results.txt"
-if [ "$size" != check ] && [ "$(id -u)" -ne 0 ]; then
-	not_run+=("the tests on mounts need root; use sudo")
-	echo "Not root: ${not_run[0]}. The other tests run, unless packages are missing."
-fi
 if build; then
 	without_deadlines
 	unit_tests
-	[ "$size" = check ] || [ ${#not_run[@]} -gt 0 ] || on_mounts
+	[ "$size" = check ] || on_mounts
 fi
-parts_end "${not_run[@]}"
+# shellcheck disable=SC2119 # what cannot run is skipped
+parts_end

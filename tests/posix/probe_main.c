@@ -1,6 +1,6 @@
 /* posix_probe [-ls] [-o SUITE[/CASE]] DIR [SAME_DIR_ON_ANOTHER_MOUNT]: the POSIX suite (README.md). -l:
  * leave out what only paxfs promises, as on a local disk. -s: end each case at its become().
- * Prints what fails, and `N passed, N failed`. */
+ * -n: only print the number of cases. Prints what fails, and `N passed, N failed`. */
 #include <limits.h>
 #include <stdlib.h>
 #include <sys/wait.h>
@@ -134,6 +134,15 @@ static bool wanted(const char *only, const struct probe_suite *s, const struct p
 	return only[n] == '\0' || strcmp(only + n + 1, c->name) == 0;
 }
 
+static int print_count(void)
+{
+	size_t count = 0;
+
+	for (size_t i = 0; i < sizeof(suites) / sizeof(suites[0]); i++)
+		count += suites[i]->count;
+	return printf("%zu\n", count) < 0;
+}
+
 int main(int argc, char **argv)
 {
 	unsigned passed = 0, failed = 0, known = 0;
@@ -141,9 +150,11 @@ int main(int argc, char **argv)
 	bool elsewhere = false;
 	int opt, result;
 
-	while ((opt = getopt(argc, argv, "lso:")) != -1) {
+	while ((opt = getopt(argc, argv, "lnso:")) != -1) {
 		if (opt == 'l')
 			elsewhere = true;
+		else if (opt == 'n')
+			return print_count();
 		else if (opt == 's')
 			set_up_only = true;
 		else if (opt == 'o')
@@ -152,7 +163,7 @@ int main(int argc, char **argv)
 			return 2;
 	}
 	if (optind >= argc) {
-		fprintf(stderr, "usage: posix_probe [-ls] [-o SUITE[/CASE]] DIR [SAME_DIR]\n");
+		fprintf(stderr, "usage: posix_probe -n | [-ls] [-o SUITE[/CASE]] DIR [SAME_DIR]\n");
 		return 2;
 	}
 	a = argv[optind];

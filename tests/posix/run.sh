@@ -18,8 +18,14 @@ cannot() {
 }
 [ -x "$PAXFS" ] || cannot "$PAXFS is not built: run make"
 [ -x "$PROG/posix_probe" ] || cannot "$PROG/posix_probe is not built: run make helpers"
-[ "$(id -u)" -eq 0 ] || cannot "mounting needs root: run as root, or with sudo"
-[ -c /dev/fuse ] || cannot "there is no /dev/fuse: modprobe fuse, or give the container the device"
+# shellcheck source=tests/needs.sh
+. "$top/tests/needs.sh"
+probe_machine
+if lacks root fuse; then
+	printf "  skip  %s: $("$PROG/posix_probe" -n) cases: needs $LACK\n" ext4 one_mount two_mounts back view
+	echo "0 passed, 0 failed"
+	exit 0
+fi
 
 # shellcheck source=tests/system/lib/lib.sh
 . "$top/tests/system/lib/lib.sh"

@@ -186,7 +186,7 @@ static void strangers_story(struct kvf *f)
 static void walk_user(uid_t uid, bool tcp, const char *may)
 {
 	if (geteuid() != 0 && uid != geteuid())
-		check_skip("only root can call as another user");
+		check_skip("needs root");
 	else
 		walk((struct caller){.may = may,
 				     .why = may == nothing ? KV_REFUSED_NO_KEY : KV_REFUSED_ROLE,

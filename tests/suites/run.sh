@@ -40,8 +40,14 @@ for name in "$@"; do
 	[ -f "$here/$name.sh" ] || cannot "no such suite: $name"
 done
 [ -x "$PAXFS" ] || cannot "$PAXFS is not built: run make"
-[ "$(id -u)" -eq 0 ] || cannot "mounting needs root: run as root, or with sudo"
-[ -c /dev/fuse ] || cannot "there is no /dev/fuse: modprobe fuse, or give the container the device"
+# shellcheck source=tests/needs.sh
+. "$top/tests/needs.sh"
+probe_machine
+if lacks root fuse namespaces; then
+	printf "  skip  %s: needs $LACK\n" "$@"
+	echo "0 passed, 0 failed"
+	exit 0
+fi
 "$here/packages.sh" "$@" || cannot "packages are missing (above)"
 
 passed=0

@@ -1,6 +1,7 @@
 #!/bin/bash
 # System tests: real processes, a real FUSE mount. run.sh NAME... runs tests/system/*/NAME.sh, three at a time.
 # Without names it runs every file outside lib/ and special/; run.sh --quick runs the cases of quick.list.
+# It skips the cases whose needs (needs.list) the machine lacks.
 # Ends in `N passed, N failed`; leaves nothing behind.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
@@ -18,8 +19,9 @@ cannot() {
 	exit 1
 }
 [ -x "$PAXFS" ] || cannot "$PAXFS is not built: run make"
-[ "$(id -u)" -eq 0 ] || cannot "mounting needs root: run as root, or with sudo"
-[ -c /dev/fuse ] || cannot "there is no /dev/fuse: modprobe fuse, or give the container the device"
+# shellcheck source=tests/needs.sh
+. "$top/tests/needs.sh"
+probe_machine
 for tool in sqlite3 jq git setfattr getfattr setfacl setcap rsync mkfs.ext4 gcc make curl prometheus; do
 	command -v "$tool" >/dev/null || cannot "$tool is missing: run ./deps.sh"
 done
@@ -64,12 +66,35 @@ work=$(mktemp -d "${TMPDIR:-/tmp}/paxfs-system.XXXXXX") || cannot "no scratch di
 trap 'umount -l "$work/memory" 2>/dev/null; rm -rf "$work"' EXIT
 trap 'exit 1' INT TERM
 
+declare -A needs_of=()
+while IFS=: read -r needs names; do
+	for name in $names; do needs_of[$name]=$needs; done
+done < <(grep -v '^#' "$here/needs.list")
+
+run_possible() { # run_possible NAME: runs the chosen cases that this machine can run, and skips the others
+	local name=$1 only=${cases[$1]:-${ONLY:-}} all one needs possible=() owner=() whole=true
+
+	all=$(sed -n 's/^test_\([[:alnum:]_]*\)().*/\1/p' "${file_of[$name]}")
+	for one in ${only:-${all:-all}}; do
+		read -ra needs <<<"${needs_of[$name/$one]-${needs_of[$name]-root fuse namespaces}}"
+		if lacks "${needs[@]}"; then
+			echo "  skip  $name.sh: $one: needs $LACK"
+			whole=false
+		else
+			possible+=("$one")
+			[[ ${needs[*]} != *namespaces* ]] || owner=("${AS_NAMESPACE_OWNER[@]}")
+		fi
+	done
+	[ ${#possible[@]} -gt 0 ] || { echo "0 passed, 0 failed" && return; }
+	$whole || only=${possible[*]}
+	# A test that hangs is a failure.
+	timeout -k 60 "${LIMIT_S:-2400}" "${owner[@]}" env ONLY="$only" \
+		${LATE_JOBS:+"LD_PRELOAD=$PROG/latejobs.so"} bash "${file_of[$name]}"
+}
 run_one() { # its output, and its verdict for the sum
 	local name=$1 out begin=$SECONDS
 
-	# A test that hangs is a failure.
-	out=$(timeout -k 60 "${LIMIT_S:-2400}" env ONLY="${cases[$name]:-${ONLY:-}}" \
-		${LATE_JOBS:+"LD_PRELOAD=$PROG/latejobs.so"} bash "${file_of[$name]}" 2>&1)
+	out=$(run_possible "$name" 2>&1)
 	{
 		echo "$name"
 		echo "  ($((SECONDS - begin)) s)"
@@ -92,7 +117,7 @@ lane() {
 for _ in $(seq "$LANES"); do lane "$@" & done
 for name in $BOOTED; do
 	[[ " $* " = *" $name "* ]] || continue
-	[ -d "$work/memory" ] || mount --mkdir -t tmpfs root "$work/memory"
+	[ -d "$work/memory" ] || lacks systemd || mount --mkdir -t tmpfs root "$work/memory"
 	DEBIAN_ROOT=${DEBIAN_ROOT:-$work/memory/root} run_one "$name"
 done
 wait

@@ -5,6 +5,7 @@
 
 rc_of() { local rc=0; "$@" >/dev/null 2>&1 || rc=$?; echo $rc; }
 
+test_start() { "$PAXFS" local up --data "$T/data" --nodes 3 --groups 4; }
 test_local_up_prints_what_it_did() {
 	store_up 3 4 | tee "$T/up"
 	grep -q 'paxfs is up: 3 nodes, 4 data groups' "$T/up"
@@ -27,23 +28,30 @@ test_put_and_get() {
 	use_store
 	"$PAXFS" put app/conf 'hello world'
 	[ "$("$PAXFS" get app/conf)" = 'hello world' ]
-	[ "$(cat "$MNT/app/conf")" = 'hello world' ]
-	echo from-mount >"$MNT/app/other"
-	[ "$("$PAXFS" get app/other)" = from-mount ]
 	head -c 300000 /dev/urandom >"$T/blob"
 	"$PAXFS" put app/blob -f "$T/blob"
 	"$PAXFS" get app/blob | cmp - "$T/blob"
 	"$PAXFS" put app/blob2 <"$T/blob"
-	cmp "$MNT/app/blob2" "$T/blob"
+	"$PAXFS" get app/blob2 | cmp - "$T/blob"
 	"$PAXFS" get app/conf -o json | grep -q '"value": *"hello world"'
+}
+test_keys_are_files() {
+	use_store
+	[ "$(cat "$MNT/app/conf")" = 'hello world' ]
+	cmp "$MNT/app/blob2" "$T/blob"
+	echo from-mount >"$MNT/app/other"
+	[ "$("$PAXFS" get app/other)" = from-mount ]
+	"$PAXFS" where "$MNT/app/conf" | grep -q 'group [1-4] (leader node [1-3], replicas'
+	"$PAXFS" watch "$MNT/app/conf" -n 1 -o json | grep -q '"absent":false'
+	"$PAXFS" del app/other
+	[ ! -e "$MNT/app/other" ]
 }
 test_ls_and_del() {
 	use_store
-	"$PAXFS" ls app | sort | tr '\n' ' ' | grep -q 'blob blob2 conf other '
+	"$PAXFS" ls app | sort | tr '\n' ' ' | grep -q 'blob blob2 conf '
 	"$PAXFS" ls -l app | grep -q 'file *300000 .* blob$'
 	"$PAXFS" del app/blob app/blob2
 	[ "$(rc_of "$PAXFS" get app/blob)" = 1 ]
-	[ ! -e "$MNT/app/blob" ]
 }
 test_mput_is_atomic_over_groups() {
 	use_store
@@ -72,7 +80,6 @@ test_status_and_where() {
 	"$PAXFS" status | tee "$T/status"
 	[ "$(grep -c ' up ' "$T/status")" -eq 3 ]
 	"$PAXFS" status -o json | grep -q '"serving": true'
-	"$PAXFS" where "$MNT/app/conf" | grep -q 'group [1-4] (leader node [1-3], replicas'
 	"$PAXFS" where app/conf -o json | grep -q '"replicas"'
 }
 test_watch_tells_of_changes() {
@@ -84,7 +91,6 @@ test_watch_tells_of_changes() {
 	"$PAXFS" put w/key 2
 	wait "$watcher"
 	[ "$(sort -un "$T/watch" | wc -l)" -eq 2 ]
-	"$PAXFS" watch "$MNT/w/key" -n 1 -o json | grep -q '"absent":false'
 	"$PAXFS" del w/key
 	[ "$("$PAXFS" watch w/key -n 1)" = absent ]
 	[ "$(rc_of "$PAXFS" watch w/key -n 2 -t 0.5)" = 1 ]

@@ -22,7 +22,7 @@ static uid_t become(uid_t uid)
 	if (getuid() == 0)
 		CHECK_OK(seteuid(uid));
 	else
-		check_skip("only root can become another user");
+		check_skip("needs root");
 	return geteuid();
 }
 
@@ -211,7 +211,7 @@ static void an_unmapped_user_has_no_proof(void)
 
 	close(server);
 	if (status == NO_NAMESPACES)
-		check_skip("no user namespaces");
+		check_skip("no user namespace: needs namespaces");
 	else if (status)
 		CHECK_FAIL("%s", text);
 }

@@ -587,7 +587,7 @@ int main(int argc, char **argv)
 		status = check_main(tests, sizeof(tests) / sizeof(tests[0]), argc, argv);
 	} else {
 		for (size_t i = 0; i < sizeof(tests) / sizeof(tests[0]); i++)
-			printf("skip %s: cannot mount a tmpfs: %s\n", tests[i].name, strerror(errno));
+			printf("skip %s: tmpfs: %s: needs namespaces\n", tests[i].name, strerror(errno));
 		status = check_main(without_disk, 1, argc, argv);
 	}
 	if (!given) {

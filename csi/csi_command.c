@@ -3,61 +3,31 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
-#include <sys/prctl.h>
-#include <sys/syscall.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/child.h"
+#include "base/env.h"
 #include "base/err.h"
 #include "base/utf8.h"
 
 #define ARGS_MAX 32
 
-static _Noreturn void become_command(const struct csi_config *c, const char *const *args, pid_t parent,
-				     int errors)
+static _Noreturn void become_command(const struct csi_config *c, const char *const *args)
 {
 	const char *argv[ARGS_MAX + 2] = {c->paxfs};
-	sigset_t none;
 
 	for (size_t i = 0; args[i]; i++) {
 		CHECK(i < ARGS_MAX);
 		argv[i + 1] = args[i];
 	}
-	sigemptyset(&none);
-	sigprocmask(SIG_SETMASK, &none, NULL);
-	if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent &&
-	    freopen("/dev/null", "r", stdin) && freopen("/dev/null", "w", stdout) &&
-	    dup2(errors, STDERR_FILENO) >= 0)
-		execvp(argv[0], (char *const *)argv);
-	dprintf(errors, "cannot run %s: %s", c->paxfs, strerror(errno));
+	execvp(argv[0], (char *const *)argv);
+	dprintf(STDERR_FILENO, "cannot run %s: %s", c->paxfs, strerror(errno));
 	_exit(127);
-}
-
-static int await_command(pid_t pid, unsigned timeout_s)
-{
-	struct pollfd end = {.fd = (int)syscall(SYS_pidfd_open, pid, 0), .events = POLLIN};
-	int status, ready = 1;
-
-	if (end.fd >= 0) {
-		do
-			ready = poll(&end, 1, timeout_s ? (int)timeout_s * 1000 : -1);
-		while (ready < 0 && errno == EINTR);
-		close(end.fd);
-	}
-	if (ready == 0)
-		kill(pid, SIGKILL);
-	while (waitpid(pid, &status, 0) < 0)
-		if (errno != EINTR)
-			return err_from_errno(errno);
-	if (WIFEXITED(status))
-		return WEXITSTATUS(status);
-	return ready == 0 ? ERR_TIMEOUT : ERR_INTERRUPTED;
 }
 
 /* The reason for a failure stands last. */
@@ -84,12 +54,16 @@ static void read_errors(int fd, struct msg *m)
 int csi_command(const struct csi_config *c, const char *const *args, unsigned timeout_s, struct msg *m)
 {
 	int errors = memfd_create("stderr", MFD_CLOEXEC);
-	pid_t self = getpid(), pid = errors < 0 ? -1 : fork();
+	struct child command = {.stdio = CHILD_STDIO(CHILD_NULL, CHILD_NULL, errors),
+				.unblocks_signals = true,
+				.death_signal = SIGKILL,
+				.timeout_ns = timeout_s * NS_PER_S};
+	pid_t pid = errors < 0 ? -1 : child_start(&command);
 	int status;
 
 	if (pid == 0)
-		become_command(c, args, self, errors);
-	status = pid < 0 ? err_from_errno(errno) : await_command(pid, timeout_s);
+		become_command(c, args);
+	status = pid < 0 ? err_from_errno(errno) : child_wait(&command);
 	if (status)
 		msg_set(m, 0, "paxfs %s: %s", args[0], status < 0 ? err_text(status) : "failed");
 	if (status > 0)

@@ -6,7 +6,6 @@
 #include <mntent.h>
 #include <poll.h>
 #include <pthread.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,10 +14,10 @@
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <sys/vfs.h>
-#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "base/child.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/handover/anchor_link.h"
@@ -124,14 +123,9 @@ bool mount_is_dead(const char *path)
 static bool detach(const char *path, int flags)
 {
 	const char *argv[] = {"fusermount3", "-uqz", "--", path, NULL};
-	int status = -1;
-	pid_t pid;
 
-	if (umount2(path, MNT_DETACH | flags) == 0)
-		return true;
-	if (errno == EPERM && posix_spawnp(&pid, argv[0], NULL, NULL, (char *const *)argv, environ) == 0)
-		(void)waitpid(pid, &status, 0);
-	return status == 0;
+	return umount2(path, MNT_DETACH | flags) == 0 ||
+	       (errno == EPERM && child_run(argv, CHILD_SAME, CHILD_SAME) == 0);
 }
 
 bool mount_detach_dead(const char *path)

@@ -5,17 +5,16 @@
  *
  * The child is a shell: it keeps none of the mount's memory, and `killall paxfs` spares it.
  */
-#include <errno.h>
 #include <fcntl.h>
 #include <linux/mount.h>
 #include <signal.h>
 #include <stdio.h>
-#include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/child.h"
 #include "mount/mount_internal.h"
 #include "mount/mount_watchdog.h"
 
@@ -52,40 +51,29 @@ int fuse_abort_open(dev_t device)
 }
 
 /* Its output is the abort file. It has both ends of its input pipe, so its `read` never returns. */
-static void exec_watchdog(pid_t parent, int abort_fd)
-{
-	char *environment[] = {NULL};
-	sigset_t none;
-	int ends[2];
-
-	sigemptyset(&none);
-	if (setsid() < 0 || chdir("/") != 0 || pipe(ends) != 0 || dup2(abort_fd, 1) < 0 ||
-	    dup2(ends[0], 0) < 0 || dup2(ends[1], 2) < 0)
-		return;
-	closefrom(3);
-	if (signal(SIGUSR1, SIG_DFL) != SIG_ERR && sigprocmask(SIG_SETMASK, &none, NULL) == 0 &&
-	    prctl(PR_SET_PDEATHSIG, SIGUSR1) == 0 && getppid() == parent)
-		execle("/bin/sh", "sh", "-c", SCRIPT, "fuse-watchdog", (char *)NULL, environment);
-}
-
 pid_t fuse_watchdog_start(int abort_fd)
 {
-	pid_t parent = getpid(), child = abort_fd < 0 ? -1 : fork();
+	struct child c = {.stdio = CHILD_STDIO(CHILD_CLOSED, abort_fd, CHILD_CLOSED),
+			  .closes_rest = true,
+			  .new_session = true,
+			  .unblocks_signals = true,
+			  .death_signal = SIGUSR1};
+	pid_t pid = abort_fd < 0 ? -1 : child_start(&c);
+	int ends[2]; /* they get the free numbers 0 and 2 */
 
-	if (child == 0) {
-		exec_watchdog(parent, abort_fd);
-		_exit(1);
-	}
-	return child;
+	if (pid != 0)
+		return pid;
+	(void)signal(SIGUSR1, SIG_DFL);
+	child_follow_parent(&c); /* until now, the signal may have been ignored */
+	if (chdir("/") == 0 && pipe(ends) == 0)
+		execle("/bin/sh", "sh", "-c", SCRIPT, "fuse-watchdog", (char *)NULL, (char *[]){NULL});
+	_exit(1);
 }
 
 void fuse_watchdog_stop(pid_t watchdog)
 {
-	if (watchdog <= 0 || waitpid(watchdog, NULL, WNOHANG) != 0)
-		return;
-	(void)kill(watchdog, SIGKILL);
-	while (waitpid(watchdog, NULL, 0) < 0 && errno == EINTR)
-		;
+	if (watchdog > 0 && waitpid(watchdog, NULL, WNOHANG) == 0)
+		(void)child_stop(watchdog, SIGKILL);
 }
 
 void mount__watchdog_start(struct mount *mt)

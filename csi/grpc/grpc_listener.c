@@ -2,13 +2,13 @@
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
-#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/child.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "csi/grpc/grpc.h"
@@ -41,12 +41,11 @@ int grpc_listen(const char *path, struct msg *m)
 	return err;
 }
 
-static _Noreturn void become_connection(int fd, pid_t parent, const struct grpc_service *service)
+static _Noreturn void become_connection(int fd, const struct grpc_service *service)
 {
 	struct timeval idle = {.tv_sec = IDLE_S};
 
-	if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent &&
-	    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &idle, sizeof(idle)) == 0 &&
+	if (setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &idle, sizeof(idle)) == 0 &&
 	    setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &idle, sizeof(idle)) == 0)
 		grpc__converse(fd, service);
 	shutdown(fd, SHUT_RDWR); /* a thread that hangs in the kernel would keep it open */
@@ -90,7 +89,6 @@ static int listen_again(int listener, const char *path, struct stat *own)
 void grpc_serve(int listener, const char *path, const struct grpc_service *service)
 {
 	struct stat own = {0};
-	pid_t self = getpid();
 
 	signal(SIGCHLD, SIG_DFL);
 	(void)stat(path, &own);
@@ -98,11 +96,11 @@ void grpc_serve(int listener, const char *path, const struct grpc_service *servi
 		struct sockaddr peer;
 		socklen_t len = sizeof(peer);
 		int fd = accept4(listener, &peer, &len, SOCK_CLOEXEC);
-		pid_t pid = fd < 0 ? -1 : fork();
+		pid_t pid = fd < 0 ? -1 : child_start(&(struct child){.death_signal = SIGKILL});
 
 		if (pid == 0) {
 			close(listener);
-			become_connection(fd, self, service);
+			become_connection(fd, service);
 		}
 		if (pid > 0) {
 			running++;

@@ -221,11 +221,3 @@ bool stage_signals_end(int signals)
 		ends |= info.ssi_signo != SIGCHLD;
 	return ends;
 }
-
-void stage_signals_unblock(void)
-{
-	sigset_t none;
-
-	sigemptyset(&none);
-	(void)sigprocmask(SIG_SETMASK, &none, NULL);
-}

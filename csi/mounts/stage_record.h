@@ -62,6 +62,5 @@ int stage_connect(const char *name);
 /* Blocks SIGTERM, SIGINT and SIGCHLD, and returns a signalfd for them. */
 int stage_signals(void);
 bool stage_signals_end(int signals); /* reads all; was one of the first two among them? */
-void stage_signals_unblock(void);
 
 #endif

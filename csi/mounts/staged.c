@@ -11,6 +11,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/child.h"
 #include "base/env.h"
 #include "base/err.h"
 #include "base/list.h"
@@ -145,13 +146,11 @@ static void await_signals(struct driver *d, int timeout_ms)
 
 static void start_service(struct driver *d, void (*serve)(void *ctx), void *ctx)
 {
-	pid_t self = getpid(), pid = fork();
+	pid_t pid = child_start(&(struct child){.unblocks_signals = true, .death_signal = SIGKILL});
 
 	if (pid == 0) {
 		close(d->signals);
-		stage_signals_unblock();
-		if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == self)
-			serve(ctx);
+		serve(ctx);
 		_exit(1);
 	}
 	d->service = pid > 0 ? pid : 0;
@@ -201,8 +200,8 @@ int staged_run(const struct csi_config *cfg, void (*serve)(void *ctx), void *ctx
 	pod.ended_ns = mono_clock_ns();
 	while (!leave_round(&d))
 		;
-	if (d.service && kill(d.service, SIGKILL) == 0)
-		(void)waitpid(d.service, NULL, 0);
+	if (d.service)
+		(void)child_stop(d.service, SIGKILL);
 	while (!LIST_EMPTY(&d.attempts))
 		attempt_free(&d, LIST_FIRST(&d.attempts));
 	return d.failed ? msg_set(m, ERR_IO, "cannot serve kubelet") : 0;

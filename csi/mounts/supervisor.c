@@ -11,6 +11,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/child.h"
 #include "base/err.h"
 #include "base/list.h"
 #include "base/logger.h"
@@ -71,7 +72,7 @@ static void drop_heir(struct supervisor *s)
 
 /* ---- servers ---- */
 
-static _Noreturn void exec_server(const struct supervisor *s, pid_t parent, int socket)
+static _Noreturn void exec_server(const struct supervisor *s, int socket)
 {
 	const struct csi_config *c = s->pod.cfg;
 	struct anchor_packet p = {.type = ANCHOR_FAILED, .number = -ERR_IO};
@@ -79,11 +80,9 @@ static _Noreturn void exec_server(const struct supervisor *s, pid_t parent, int 
 
 	snprintf(fd, sizeof(fd), "%d", fcntl(socket, F_DUPFD, 3));
 	snprintf(timeout, sizeof(timeout), "%" PRIu64 "ms", s->job.connect_ms);
-	stage_signals_unblock();
-	if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent)
-		execlp(c->paxfs, "paxfs-server", "mount", "--anchor-fd", fd, "--anchor-endpoints", "",
-		       "-f", "-t", timeout, "-o", s->texts.options, "--",
-		       c->endpoints ? c->endpoints : "", s->texts.path, (char *)NULL);
+	execlp(c->paxfs, "paxfs-server", "mount", "--anchor-fd", fd, "--anchor-endpoints", "", "-f",
+	       "-t", timeout, "-o", s->texts.options, "--", c->endpoints ? c->endpoints : "",
+	       s->texts.path, (char *)NULL);
 	snprintf(p.text, sizeof(p.text), "cannot run %s: %s", c->paxfs, strerror(errno));
 	(void)anchor_send(socket, &p, NULL, NULL);
 	_exit(1);
@@ -109,8 +108,7 @@ static bool hand_over(struct supervisor *s)
 static int start_server(struct anchor *a, int program, struct anchor_server *out)
 {
 	struct supervisor *s = container_of(a, struct supervisor, anchor);
-	pid_t self = getpid();
-	int pair[2];
+	struct child c = {.channel = CHILD_SOCKET, .unblocks_signals = true, .death_signal = SIGKILL};
 
 	(void)program;
 	if (s->started && !s->served) /* the mount stays where it was, and the driver tries again */
@@ -120,14 +118,13 @@ static int start_server(struct anchor *a, int program, struct anchor_server *out
 		_exit(0);
 	}
 	s->started = true;
-	if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) != 0)
+	if (child_start(&c) < 0)
 		return errno;
-	out->socket = pair[0];
-	out->pid = fork();
-	if (out->pid == 0)
-		exec_server(s, self, pair[1]);
-	close(pair[1]);
-	return out->pid < 0 ? errno : 0;
+	if (c.pid == 0)
+		exec_server(s, c.fd);
+	out->socket = c.fd;
+	out->pid = c.pid;
+	return 0;
 }
 
 static void kill_server(struct anchor *a, const struct anchor_server *server)
@@ -359,20 +356,6 @@ static void adopt(struct supervisor *s)
 	anchor_adopt(&s->anchor, &hold, fd, mono_clock_ns());
 }
 
-/* kubelet's connection and the volume's lock file must close with the caller. */
-static void close_inherited(const struct supervisor *s)
-{
-	const int kept[] = {stage_dir(), s->pod.leave, s->job.record.fd, s->job.caller};
-	int last = STDERR_FILENO;
-
-	for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++)
-		last = kept[i] > last ? kept[i] : last;
-	closefrom(last + 1);
-	for (int fd = STDERR_FILENO + 1; fd < last; fd++)
-		if (fd != kept[0] && fd != kept[1] && fd != kept[2] && fd != kept[3])
-			close(fd);
-}
-
 static _Noreturn void supervise(struct supervisor *s)
 {
 	static const struct anchor_ops ops = {start_server, kill_server, heard};
@@ -380,7 +363,6 @@ static _Noreturn void supervise(struct supervisor *s)
 	struct anchor *a = &s->anchor;
 
 	(void)prctl(PR_SET_NAME, "paxfs-csi-mount");
-	close_inherited(s);
 	s->signals = stage_signals();
 	s->listener = s->to_anchor = s->predecessor = s->heir = s->former_server = -1;
 	(void)stage_record_read(&s->job.record, &s->texts); /* a torn record never had a mount */
@@ -400,9 +382,11 @@ static _Noreturn void supervise(struct supervisor *s)
 
 pid_t supervisor_start(const struct supervisor_pod *pod, const struct supervisor_job *job)
 {
-	pid_t pid = fork();
+	/* kubelet's connection and the volume's lock file must close with the caller. */
+	struct child c = {.closes_rest = true,
+			  .keep = {stage_dir(), pod->leave, job->record.fd, job->caller}};
 
-	if (pid == 0)
+	if (child_start(&c) == 0)
 		supervise(&(struct supervisor){.pod = *pod, .job = *job});
-	return pid;
+	return c.pid;
 }

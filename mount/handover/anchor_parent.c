@@ -7,12 +7,12 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/auxv.h>
-#include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/child.h"
 #include "base/err.h"
 #include "base/list.h"
 #include "base/logger.h"
@@ -46,15 +46,14 @@ int anchor_own_program(void)
 
 /* ---- servers ---- */
 
-static _Noreturn void exec_server(const struct parent *p, pid_t parent, int program, int socket)
+static _Noreturn void exec_server(const struct parent *p, int program, int socket)
 {
 	struct anchor_packet failed = {.type = ANCHOR_FAILED, .number = -ERR_IO};
 	static char option[32];
 
 	snprintf(option, sizeof(option), ANCHOR_FD_OPTION "%d", fcntl(socket, F_DUPFD, 3));
 	p->cfg->argv[2] = option;
-	if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent &&
-	    sigprocmask(SIG_SETMASK, &p->mask, NULL) == 0)
+	if (sigprocmask(SIG_SETMASK, &p->mask, NULL) == 0)
 		fexecve(program, (char *const *)p->cfg->argv, environ);
 	snprintf(failed.text, sizeof(failed.text), "cannot run it: %s", strerror(errno));
 	(void)anchor_send(socket, &failed, NULL, NULL);
@@ -63,22 +62,14 @@ static _Noreturn void exec_server(const struct parent *p, pid_t parent, int prog
 
 static int start_server(struct anchor *a, int program, struct anchor_server *out)
 {
-	pid_t self = getpid(), child;
-	int ends[2], error;
+	struct child c = {.channel = CHILD_SOCKET, .death_signal = SIGKILL};
 
-	if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0)
+	if (child_start(&c) < 0)
 		return errno;
-	child = fork();
-	error = errno;
-	if (child == 0)
-		exec_server(container_of(a, struct parent, anchor), self, program, ends[1]);
-	close(ends[1]);
-	if (child < 0) {
-		close(ends[0]);
-		return error;
-	}
-	out->socket = ends[0];
-	out->pid = child;
+	if (c.pid == 0)
+		exec_server(container_of(a, struct parent, anchor), program, c.fd);
+	out->socket = c.fd;
+	out->pid = c.pid;
 	(void)!chdir("/"); /* the first server has inherited the caller's directory */
 	return 0;
 }

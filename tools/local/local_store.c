@@ -12,6 +12,7 @@
 #include <unistd.h>
 #undef BLOCK_SIZE /* of <linux/fs.h> */
 
+#include "base/child.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/mount_type.h"
@@ -386,7 +387,7 @@ void local_store_drop_dead_mount(const struct local_store *s)
 
 	/* one that lives is not asked: it waits for its store as long as that is down */
 	if (s->mount && !local_store_mount_runs(s) && mount_is_dead(s->mount))
-		process_run_tool(argv);
+		(void)child_run(argv, CHILD_NULL, CHILD_NULL);
 }
 
 /* ---- one command at a time ---- */

@@ -3,16 +3,15 @@
 
 #include <ctype.h>
 #include <dirent.h>
-#include <errno.h>
 #include <limits.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/child.h"
 #include "base/mem.h"
 
 #define PATIENCE_MS 5000 /* /proc/PID/maps can wait for a page fault on a mount that hangs */
@@ -153,28 +152,17 @@ static _Noreturn void search(const char *top, const pid_t *without, unsigned cou
 unsigned mount_users(const char *path, const pid_t *without, unsigned count,
 		     struct mount_user out[MOUNT_USERS_MAX])
 {
-	pid_t self = getpid(), child;
-	struct pollfd p = {.events = POLLIN};
+	struct child c = {.channel = CHILD_PIPE};
 	unsigned n = 0;
-	int fds[2];
 
-	if (pipe(fds) != 0)
+	if (child_start(&c) < 0)
 		return 0;
-	child = fork();
-	if (child == 0) {
-		close(fds[0]);
-		search(path, without, count, self, fds[1]);
-	}
-	close(fds[1]);
-	p.fd = fds[0];
-	while (child > 0 && n < MOUNT_USERS_MAX && poll(&p, 1, PATIENCE_MS) > 0 &&
-	       read(fds[0], &out[n], sizeof(out[n])) == sizeof(out[n]))
+	if (c.pid == 0)
+		search(path, without, count, c.parent, c.fd);
+	while (n < MOUNT_USERS_MAX && poll(&(struct pollfd){c.fd, POLLIN, 0}, 1, PATIENCE_MS) > 0 &&
+	       read(c.fd, &out[n], sizeof(out[n])) == sizeof(out[n]))
 		n++;
-	close(fds[0]);
-	if (child > 0) {
-		kill(child, SIGKILL);
-		while (waitpid(child, NULL, 0) < 0 && errno == EINTR)
-			continue;
-	}
+	close(c.fd);
+	(void)child_stop(c.pid, SIGKILL);
 	return n;
 }

@@ -4,7 +4,6 @@
 #include <limits.h>
 #include <poll.h>
 #include <signal.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/child.h"
 #include "base/crc32c.h"
 #include "base/env.h"
 #include "base/err.h"
@@ -305,20 +305,17 @@ static const char *own_path(char *path, size_t size)
 	return path;
 }
 
-static _Noreturn void child(char *const *argv, int log, const char *pid_path, int ready_fd)
+static _Noreturn void child(char *const *argv, const char *pid_path, int ready_fd)
 {
 	unsigned n = 0;
 	char fd_text[16], path[PATH_MAX];
 	char **args;
-	int null = open("/dev/null", O_RDONLY | O_CLOEXEC);
 
-	setsid();
 	for (size_t i = 0; i < SIGNAL_COUNT; i++)
 		signal(signals[i], SIG_DFL);
 	block_signals(SIG_UNBLOCK);
-	if (null < 0 || dup2(null, 0) < 0 || dup2(log, 1) < 0 || dup2(log, 2) < 0)
-		_exit(127);
-	close_range(3, ~0u, CLOSE_RANGE_CLOEXEC); /* what the caller has open is not the daemon's */
+	/* The caller's files close only at exec: its lock must last until the pid file exists. */
+	close_range(3, ~0u, CLOSE_RANGE_CLOEXEC);
 	if (!make_findable(pid_path)) {
 		dprintf(2, "%s: %s\n", pid_path, strerror(errno));
 		_exit(127);
@@ -415,61 +412,39 @@ static const char *tell_silence(const char *log_path)
 int process_start(char *const *argv, const char *log_path, const char *pid_path,
 		  uint64_t timeout_ns, char line[256], struct msg *m)
 {
-	int fds[2], err, log = open_log(log_path);
+	int err, log = open_log(log_path);
 	char text[256], last[MSG_SIZE - 64];
+	struct child c = {
+		.channel = CHILD_PIPE, .stdio = CHILD_STDIO(CHILD_NULL, log, log), .new_session = true};
 	off_t from;
-	pid_t pid;
 
 	if (log < 0)
 		return msg_set(m, err_from_errno(errno), "%s: %s", log_path, strerror(errno));
-	if (pipe2(fds, O_CLOEXEC) != 0) {
-		close(log);
-		return msg_set(m, ERR_IO, "cannot start a process: %s", strerror(errno));
-	}
 	from = lseek(log, 0, SEEK_END);
 	fflush(NULL);
 	block_signals(SIG_BLOCK); /* the child must not take one in the handler of this program */
-	pid = fork();
-	if (pid == 0)
-		child(argv, log, pid_path, fds[1]);
+	if (child_start(&c) == 0)
+		child(argv, pid_path, c.fd);
 	block_signals(SIG_UNBLOCK);
 	close(log);
-	close(fds[1]);
-	if (pid < 0) {
-		close(fds[0]);
+	if (c.pid < 0)
 		return msg_set(m, ERR_IO, "cannot start a process: %s", strerror(errno));
-	}
-	err = read_line(fds[0], timeout_ns, text);
-	close(fds[0]);
+	err = read_line(c.fd, timeout_ns, text);
+	close(c.fd);
 	if (!err) {
 		if (line)
 			memcpy(line, text, sizeof(text));
 		return 0;
 	}
 	if (err == ERR_INTERRUPTED) {
-		undo_start(pid, pid_path);
+		undo_start(c.pid, pid_path);
 		return msg_set(m, err, "interrupted");
 	}
 	last_log_line(log_path, from, last, sizeof(last));
 	if (err == ERR_CLOSED) {
-		waitpid(pid, NULL, 0);
+		(void)child_wait(&c);
 		unlink(pid_path);
 		return msg_set(m, ERR_IO, "%s", last[0] ? last : tell_silence(log_path));
 	}
 	return msg_set(m, err, "not ready in time; last log line: %s", last);
-}
-
-void process_run_tool(const char *const *argv)
-{
-	posix_spawn_file_actions_t actions;
-	pid_t pid;
-
-	posix_spawn_file_actions_init(&actions);
-	posix_spawn_file_actions_addopen(&actions, 1, "/dev/null", O_WRONLY, 0);
-	posix_spawn_file_actions_addopen(&actions, 2, "/dev/null", O_WRONLY, 0);
-	if (posix_spawnp(&pid, argv[0], &actions, NULL, (char *const *)(uintptr_t)argv, environ) ==
-	    0)
-		while (waitpid(pid, NULL, 0) < 0 && errno == EINTR)
-			continue;
-	posix_spawn_file_actions_destroy(&actions);
 }

@@ -43,7 +43,4 @@ enum process_end {
 enum process_end process_stop(const char *pid_path, uint64_t timeout_ns,
 			      void (*unblock)(const void *ctx), const void *ctx);
 
-/* Runs a program of the system and waits for it; its output is dropped. */
-void process_run_tool(const char *const *argv);
-
 #endif

@@ -5,10 +5,10 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/child.h"
 
 /* timeout(1) signals its child, and then the group: the witness waits so long for the second half.
  */
@@ -118,15 +118,13 @@ static _Noreturn void witness_run(int fd)
 	/* Who signals all processes named paxfs has not signalled the group. */
 	prctl(PR_SET_NAME, "txn-signals");
 	memset(program_invocation_name, ' ', strlen(program_invocation_name));
-	dup2(fd, STDIN_FILENO);
-	closefrom(STDOUT_FILENO);
-	while (read(STDIN_FILENO, &asked, sizeof(asked)) == sizeof(asked)) {
+	while (read(fd, &asked, sizeof(asked)) == sizeof(asked)) {
 		bool saw;
 
 		sigemptyset(&one);
 		sigaddset(&one, asked.si_signo);
 		saw = sigtimedwait(&one, &got, &wait) > 0 && got.si_pid == asked.si_pid;
-		if (write(STDIN_FILENO, &saw, sizeof(saw)) < 0)
+		if (write(fd, &saw, sizeof(saw)) < 0)
 			break;
 	}
 	_exit(0);
@@ -134,16 +132,13 @@ static _Noreturn void witness_run(int fd)
 
 void witness_start(struct witness *w)
 {
-	int fds[2];
+	struct child c = {.channel = CHILD_SOCKET,
+			  .stdio = CHILD_STDIO(CHILD_CLOSED, CHILD_CLOSED, CHILD_CLOSED),
+			  .closes_rest = true};
 
-	*w = (struct witness){.pid = -1, .fd = -1};
-	if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, fds) != 0)
-		return;
-	w->pid = fork();
-	if (w->pid == 0)
-		witness_run(fds[1]);
-	close(fds[1]);
-	w->fd = fds[0];
+	if (child_start(&c) == 0)
+		witness_run(c.fd);
+	*w = (struct witness){.pid = c.pid, .fd = c.fd};
 }
 
 bool witness_saw(struct witness *w, const siginfo_t *info)
@@ -168,8 +163,6 @@ void witness_stop(struct witness *w)
 {
 	if (w->fd >= 0)
 		close(w->fd);
-	if (w->pid < 0)
-		return;
-	kill(w->pid, SIGKILL);
-	waitpid(w->pid, NULL, 0);
+	if (w->pid > 0)
+		(void)child_stop(w->pid, SIGKILL);
 }

@@ -10,20 +10,19 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/child.h"
 #include "tools/cli/cli.h"
 #include "tools/txn/enter.h"
 #include "tools/txn/signals.h"
 
 /* A byte on @refusal says that the command did not run. */
-static _Noreturn void become_command(const struct supervised *s, pid_t parent, int refusal)
+static _Noreturn void become_command(const struct supervised *s, const struct child *c, int refusal)
 {
 	int why;
 
 	if (enter_view(s->mounts, s->view, s->quiet) != CLI_OK)
 		_exit(write(refusal, "", 1) == 1 ? CLI_FAILED : 126);
-	/* SIGKILL cannot be passed on. After the change of credentials, which clears this. */
-	if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent)
-		_exit(CLI_FAILED);
+	child_follow_parent(c); /* the credentials may have changed */
 	if (s->input->pipe[0] >= 0)
 		dup2(s->input->pipe[0], STDIN_FILENO);
 	setenv("PAXFS_TXN", s->view, 1);
@@ -90,7 +89,8 @@ static void take_terminal(void)
 int supervise(const struct supervised *s)
 {
 	int status = SUPERVISE_NOT_RUN, refusal[2] = {-1, -1}, signals;
-	pid_t parent = getpid(), child = -1;
+	struct child c = {.death_signal = SIGKILL}; /* SIGKILL cannot be passed on */
+	pid_t child = -1;
 	sigset_t blocked;
 	char byte;
 
@@ -100,9 +100,9 @@ int supervise(const struct supervised *s)
 	fflush(NULL);
 	if (signals >= 0 && pipe2(refusal, O_CLOEXEC | O_NONBLOCK) == 0 && replay_begin(s->input) &&
 	    !signals_interrupt())
-		child = fork();
+		child = child_start(&c);
 	if (child == 0)
-		become_command(s, parent, refusal[1]);
+		become_command(s, &c, refusal[1]);
 	if (child > 0)
 		status = await(s, child, &blocked, signals);
 	else if (!signals_interrupt())

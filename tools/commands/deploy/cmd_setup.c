@@ -12,13 +12,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
-#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "admin/cluster_create.h"
 #include "base/address_list.h"
+#include "base/child.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "net/net.h"
@@ -299,21 +299,20 @@ static void give_back_directory(const struct setup *s)
 
 /* ---- the first run ---- */
 
-static void exec_node(struct setup *s, int ready, int log)
+static void exec_node(struct setup *s, const struct child *c, int ready)
 {
 	char fd[16], token[KV_TOKEN_SIZE];
-	pid_t parent = getppid();
 
 	snprintf(fd, sizeof(fd), "%d", ready);
-	if (dup2(log, STDERR_FILENO) < 0 || dup2(memfd_create("token", MFD_CLOEXEC), 0) < 0 ||
+	if (dup2(memfd_create("token", MFD_CLOEXEC), 0) < 0 ||
 	    (s->token_file && write(0, token, kv_token_format(&s->token, token)) < 0))
 		return;
-	if (setgroups(0, NULL) == 0 && setgid(s->gid) == 0 && setuid(s->uid) == 0 &&
-	    chdir("/") == 0 && prctl(PR_SET_PDEATHSIG, SIGTERM) == 0 && getppid() == parent)
-		execl("/proc/self/exe", "paxfs", "node", "--listen", s->node.address, "--data",
-		      s->node.dir, "--ready-fd", fd,
-		      s->token_file ? "--token-file=/proc/self/fd/0" : "--id=1",
-		      s->label ? "--label" : NULL, s->label, (char *)NULL);
+	if (setgroups(0, NULL) != 0 || setgid(s->gid) != 0 || setuid(s->uid) != 0 || chdir("/") != 0)
+		return;
+	child_follow_parent(c);
+	execl("/proc/self/exe", "paxfs", "node", "--listen", s->node.address, "--data", s->node.dir,
+	      "--ready-fd", fd, s->token_file ? "--token-file=/proc/self/fd/0" : "--id=1",
+	      s->label ? "--label" : NULL, s->label, (char *)NULL);
 }
 
 /* After an interrupted join, a node may have an id and report that before it is a member. */
@@ -371,22 +370,21 @@ static int first_run(struct setup *s)
 {
 	int ready = memfd_create("ready", 0), rc = CLI_OK;
 	FILE *log = tmpfile();
-	pid_t pid = ready >= 0 && log ? fork() : -1;
+	struct child c = {.stdio = CHILD_STDIO(CHILD_SAME, CHILD_SAME, log ? fileno(log) : CHILD_SAME),
+			  .death_signal = SIGTERM};
+	pid_t pid = ready >= 0 && log ? child_start(&c) : -1;
 
 	if (pid == 0) {
-		exec_node(s, ready, fileno(log));
+		exec_node(s, &c, ready);
 		_exit(cli_error(CLI_FAILED, "cannot run the node: %s", strerror(errno)));
 	} else if (pid < 0) {
 		rc = cli_error(CLI_FAILED, "cannot start a process: %s", strerror(errno));
 	} else {
 		bool runs = await_node(s, pid, ready);
-		int status = 0;
 
 		if (runs && !s->token_file)
 			rc = cli_run(&s->access.options, CLI_NO_CLIENT, create, NULL);
-		(void)kill(pid, SIGTERM);
-		(void)waitpid(pid, &status, 0);
-		s->node_failed = WIFEXITED(status) && WEXITSTATUS(status) == CLI_FAILED;
+		s->node_failed = child_stop(pid, SIGTERM) == CLI_FAILED;
 		rc = runs ? rc : tell_log(s, log);
 	}
 	if (ready >= 0)

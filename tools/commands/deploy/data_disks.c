@@ -1,10 +1,9 @@
 #include "tools/commands/deploy/data_disks.h"
 
-#include <spawn.h>
 #include <sys/mman.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/child.h"
 #include "base/mem.h"
 #include "tools/cli/cli.h"
 #include "tools/commands/deploy/service.h"
@@ -14,18 +13,12 @@ static bool has_unit_file(const char *dir)
 {
 	const char *argv[] = {"systemctl", "show", "--value", "--property=FragmentPath", dir, NULL};
 	int out = memfd_create("unit", MFD_CLOEXEC);
-	posix_spawn_file_actions_t actions;
 	char first = '\0';
 	bool has;
-	pid_t pid;
 
 	if (out < 0)
 		return false;
-	posix_spawn_file_actions_init(&actions);
-	posix_spawn_file_actions_adddup2(&actions, out, STDOUT_FILENO);
-	has = posix_spawnp(&pid, argv[0], &actions, NULL, (char *const *)argv, environ) == 0 &&
-	      waitpid(pid, NULL, 0) == pid && pread(out, &first, 1, 0) == 1 && first == '/';
-	posix_spawn_file_actions_destroy(&actions);
+	has = child_run(argv, out, CHILD_SAME) >= 0 && pread(out, &first, 1, 0) == 1 && first == '/';
 	close(out);
 	return has;
 }

@@ -8,10 +8,10 @@
 #include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/address_list.h"
+#include "base/child.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
@@ -330,33 +330,12 @@ static int run_anchor(struct mount_args *a, const char *endpoints, struct msg *m
 	return err;
 }
 
-static void detach_output(void)
-{
-	int null = open("/dev/null", O_RDWR | O_CLOEXEC);
-
-	if (null < 0)
-		return;
-	dup2(null, 0);
-	dup2(null, 1);
-	dup2(null, 2);
-	close(null);
-}
-
 /* Child of daemonize: reports one line to @report: its notice, or an error's number and text. */
-static _Noreturn void background_child(struct mount_args *a, const char *endpoints, int report,
-				       pid_t parent)
+static _Noreturn void background_child(struct mount_args *a, const char *endpoints, int report)
 {
 	struct msg m = {""};
 	int err;
 
-	/* who ends the command while it waits wants no mount */
-	(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
-	if (getppid() != parent)
-		_exit(CLI_FAILED);
-	detach_output();
-	if (report > 3)
-		close_range(3, (unsigned)report - 1, 0); /* what the caller has open is not ours */
-	close_range((unsigned)report + 1, ~0u, 0);
 	if (a->options.cache_fsync || a->options.cache_close)
 		persist_guard_queue();
 	a->ready_fd = report;
@@ -392,34 +371,31 @@ static int run_background(struct mount_args *a, const char *endpoints, struct ms
 {
 	char text[MSG_SIZE + 16];
 	size_t len = 0;
-	int fds[2], code;
+	int code;
 	ssize_t n;
-	pid_t self = getpid(), pid;
+	/* Whoever ends the command while it waits wants no mount. */
+	struct child c = {.channel = CHILD_PIPE,
+			  .stdio = CHILD_STDIO(CHILD_NULL, CHILD_NULL, CHILD_NULL),
+			  .closes_rest = true,
+			  .death_signal = SIGTERM};
 
-	if (pipe2(fds, O_CLOEXEC) != 0)
+	if (child_start(&c) < 0)
 		return msg_set(m, ERR_IO, "cannot start the mount's process: %s", strerror(errno));
-	pid = fork();
-	if (pid < 0)
-		return msg_set(m, ERR_IO, "cannot start the mount's process: %s", strerror(errno));
-	if (pid == 0) {
-		close(fds[0]);
-		background_child(a, endpoints, fds[1], self);
-	}
-	close(fds[1]);
-	break_silence(a, endpoints, fds[0]);
+	if (c.pid == 0)
+		background_child(a, endpoints, c.fd);
+	break_silence(a, endpoints, c.fd);
 	if (interrupt_came()) /* the daemon ends with this process */
 		return msg_set(m, ERR_INTERRUPTED, "%s", err_text(ERR_INTERRUPTED));
-	while ((n = read(fds[0], text + len, sizeof(text) - 1 - len)) > 0 ||
-	       (n < 0 && errno == EINTR)) {
+	while ((n = read(c.fd, text + len, sizeof(text) - 1 - len)) > 0 || (n < 0 && errno == EINTR)) {
 		len += n > 0 ? (size_t)n : 0;
 		if (len == sizeof(text) - 1 || (len > 0 && text[len - 1] == '\n'))
 			break;
 	}
-	close(fds[0]);
+	close(c.fd);
 	text[len] = '\0';
 	if (len > 0 && text[0] != '-')
 		return len == 1 ? 0 : cli_error(0, "%.*s", (int)len - 1, text);
-	waitpid(pid, NULL, 0);
+	(void)child_wait(&c);
 	text[strcspn(text, "\n")] = '\0';
 	code = atoi(text);
 	if (code >= 0)
@@ -584,21 +560,18 @@ static int enter_store(const struct mount_args *a, int addresses_fd)
 static int enter_store_apart(struct mount_args *a)
 {
 	char addresses[KV_ENDPOINTS_SIZE] = "";
-	int fds[2], status = -1;
-	pid_t pid = pipe2(fds, O_CLOEXEC) == 0 ? fork() : -1;
+	struct child c = {.channel = CHILD_PIPE, .death_signal = SIGTERM};
+	int status;
 
-	if (pid < 0)
+	if (child_start(&c) < 0)
 		return cli_error(CLI_FAILED, "cannot start a process: %s", strerror(errno));
-	if (pid == 0) {
-		(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
-		_exit(enter_store(a, fds[1]));
-	}
-	close(fds[1]);
-	(void)waitpid(pid, &status, 0);
-	if (!a->source && read(fds[0], addresses, sizeof(addresses) - 1) > 0)
+	if (c.pid == 0)
+		_exit(enter_store(a, c.fd));
+	status = child_wait(&c);
+	if (!a->source && read(c.fd, addresses, sizeof(addresses) - 1) > 0)
 		a->source = a->found = mem_must_strdup(addresses);
-	close(fds[0]);
-	return WIFEXITED(status) ? WEXITSTATUS(status) : CLI_FAILED;
+	close(c.fd);
+	return status < 0 ? CLI_FAILED : status;
 }
 
 static int run_command(struct mount_args *a)

@@ -2,13 +2,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <poll.h>
 #include <signal.h>
-#include <spawn.h>
 #include <stdlib.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/child.h"
+#include "base/err.h"
 #include "mount/mount_type.h"
 #include "tools/cli/queue_watch.h"
 #include "tools/commands/commands.h"
@@ -18,7 +17,6 @@
 enum { UMOUNT_USAGE = 1, UMOUNT_FAILED = 32 }; /* exit codes of umount(8) */
 
 #define HASTY_NS (5 * NS_PER_S) /* umount -l and -f wait so long for progress */
-#define LOOK_MS	 10
 
 static const char help[] =
 	"usage: paxfs umount [OPTIONS] MNT\n"
@@ -45,40 +43,32 @@ static int detach(const struct umount_args *a, const char *place)
 	const char *usual[] = {"umount",     a->flags, place, a->namespace ? "-N" : NULL,
 			       a->namespace, NULL};
 	const char **argv = a->helper || geteuid() == 0 ? usual : as_user;
-	int status = -1, error;
-	pid_t pid;
+	int status = child_run(argv, CHILD_SAME, CHILD_SAME);
 
-	error = posix_spawnp(&pid, argv[0], NULL, NULL, (char *const *)argv, environ);
-	if (error)
-		return cli_error(UMOUNT_FAILED, "cannot run %s: %s", argv[0], strerror(error));
-	(void)waitpid(pid, &status, 0);
-	return WIFEXITED(status) ? WEXITSTATUS(status) : UMOUNT_FAILED;
+	if (status == ERR_NOT_FOUND)
+		return cli_error(UMOUNT_FAILED, "cannot run %s: %s", argv[0], strerror(errno));
+	return status < 0 ? UMOUNT_FAILED : status;
 }
 
 /* For a mount without a socket: a dead one, one of version 0.4, or one in another network
  * namespace. A child calls fsync, so that the wait can end. Returns an errno. */
 static int sync_root(const char *place, uint64_t timeout_ns)
 {
-	int status = -1;
-	pid_t pid = fork();
+	struct child c = {.stdio = CHILD_STDIO(CHILD_CLOSED, CHILD_CLOSED, CHILD_CLOSED),
+			  .closes_rest = true,
+			  .timeout_ns = timeout_ns,
+			  .may_hang = true};
+	int status;
 
-	if (pid == 0) {
-		int fd;
+	if (child_start(&c) < 0)
+		return errno;
+	if (c.pid == 0) {
+		int fd = open(place, O_RDONLY | O_CLOEXEC);
 
-		closefrom(0);
-		fd = open(place, O_RDONLY | O_CLOEXEC);
 		_exit(fd >= 0 && fsync(fd) == 0 ? 0 : errno);
 	}
-	if (pid < 0)
-		return errno;
-	for (uint64_t ns = 0; waitpid(pid, &status, WNOHANG) == 0; ns += LOOK_MS * NS_PER_MS) {
-		if (timeout_ns && ns >= timeout_ns) {
-			(void)kill(pid, SIGKILL);
-			return ETIMEDOUT;
-		}
-		(void)poll(NULL, 0, LOOK_MS);
-	}
-	return WIFEXITED(status) ? WEXITSTATUS(status) : EINTR;
+	status = child_wait(&c);
+	return status == ERR_TIMEOUT ? ETIMEDOUT : status < 0 ? EINTR : status;
 }
 
 static int print_json(const struct queue_outcome *o, int rc)

@@ -13,11 +13,11 @@
 #include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
-#include <sys/wait.h>
 #include <syslog.h>
 #include <unistd.h>
 
 #include "base/address_list.h"
+#include "base/child.h"
 #include "base/mem.h"
 #include "mount/mount.h"
 #include "tools/cli/cli.h"
@@ -143,18 +143,13 @@ static int follow_same_store(const struct plan *p, const char *endpoints, const 
 static bool mount_answers(const char *path, uint64_t timeout_ns)
 {
 	char *missing = mem_must_printf("%s/.paxfs-probe-%d", path, (int)getpid());
-	pid_t child = fork();
-	int status = -1;
+	struct child c = {.death_signal = SIGKILL,
+			  .timeout_ns = (timeout_ns + NS_PER_S - 1) / NS_PER_S * NS_PER_S};
 
-	if (child == 0) {
-		(void)signal(SIGALRM, SIG_DFL);
-		alarm((unsigned)((timeout_ns + NS_PER_S - 1) / NS_PER_S));
+	if (child_start(&c) == 0)
 		_exit(access(missing, F_OK) != 0 && errno != ENOENT && errno != EACCES ? 1 : 0);
-	}
-	if (child > 0)
-		(void)waitpid(child, &status, 0);
 	mem_free(missing);
-	return status == 0;
+	return c.pid > 0 && child_wait(&c) == 0;
 }
 
 static int start_mount(struct plan *p, const char *path, uint64_t timeout_ns)

@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <mntent.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -23,6 +22,7 @@
 #include "mount/handover/anchor_link.h"
 #include "mount/mount_internal.h"
 #include "mount/mount_refusal.h"
+#include "mount/mount_row.h"
 #include "mount/mount_type.h"
 #include "mount/mount_watchdog.h"
 
@@ -32,18 +32,14 @@
  * or fails there). An automounter's point counts as free. */
 static bool mounted_on(const char *path, char type[64])
 {
-	FILE *f = setmntent("/proc/self/mounts", "re");
-	struct mntent *e;
 	bool found = false;
 
-	while (f && (e = getmntent(f)) != NULL) {
-		if (strcmp(e->mnt_dir, path) == 0 && strcmp(e->mnt_type, "autofs") != 0) {
-			snprintf(type, 64, "%s", e->mnt_type);
+	for (struct mount_scan s = {0}; mount_scan_next(&s);) {
+		if (strcmp(s.row.place, path) == 0 && !s.row.autofs) {
+			snprintf(type, 64, "%s", s.row.type);
 			found = true;
 		}
 	}
-	if (f)
-		endmntent(f);
 	return found;
 }
 

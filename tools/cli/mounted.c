@@ -18,8 +18,8 @@
 #include "base/mem.h"
 #include "mount/control_protocol.h"
 #include "mount/mount.h"
+#include "mount/mount_row.h"
 #include "mount/mount_type.h"
-#include "tools/cli/mount_row.h"
 
 #define OPEN_NAME (O_PATH | O_NOFOLLOW | O_CLOEXEC)
 #define LINKS_MAX 40u /* as in Linux */
@@ -49,20 +49,15 @@ static unsigned mount_of(int fd)
 
 static void find_row(struct mount_row *row, unsigned id)
 {
-	FILE *mounts = fopen("/proc/self/mountinfo", "re");
-	char *line = NULL;
-	size_t size = 0;
-	bool found = false;
+	struct mount_scan s = {0};
 
+	while (mount_scan_next(&s) && s.row.id != id)
+		continue;
 	free(row->line);
-	while (!found && mounts && getline(&line, &size, mounts) > 0)
-		found = mount_row_parse(line, row) && row->id == id;
-	if (mounts)
-		(void)fclose(mounts);
-	if (!found) {
-		free(line);
-		*row = (struct mount_row){.id = id};
-	}
+	*row = s.row;
+	row->id = id;
+	s.row.line = NULL;
+	mount_scan_release(&s);
 }
 
 static bool lies_on(int fd, long type)
@@ -349,24 +344,13 @@ static bool is_mounted(const struct mounted_path *p)
 
 uint32_t mounted_table_sum(const struct mounted_path *p)
 {
-	FILE *mounts = fopen("/proc/self/mountinfo", "re");
-	struct mount_row own = {0}, row;
-	char *line = NULL;
-	size_t size = 0;
+	struct mount_row own = {0};
 	uint32_t sum = 0;
 
-	if (!mounts)
-		return 0;
 	find_row(&own, p->mount_id);
-	while (own.line && getline(&line, &size, mounts) > 0) {
-		uint32_t with = crc32c(sum, line, strlen(line));
-
-		if (mount_row_parse(line, &row) &&
-		    strncmp(row.place, own.place, strnlen(row.place, strlen(own.place))) == 0)
-			sum = with;
-	}
-	(void)fclose(mounts);
-	free(line);
+	for (struct mount_scan s = {0}; own.line && mount_scan_next(&s);)
+		if (strncmp(s.row.place, own.place, strnlen(s.row.place, strlen(own.place))) == 0)
+			sum = crc32c(sum, s.row.line, s.len);
 	free(own.line);
 	return sum;
 }

@@ -15,9 +15,9 @@
 #include "base/child.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "mount/mount_row.h"
 #include "mount/mount_type.h"
 #include "tools/cli/caller.h"
-#include "tools/cli/mount_row.h"
 #include "tools/local/local_metrics.h"
 #include "tools/local/local_store.h"
 #include "tools/local/process.h"
@@ -326,18 +326,11 @@ int local_store_save(const struct local_store *s, struct msg *m)
 
 unsigned local_store_connection(const struct local_store *s)
 {
-	FILE *f = s->mount ? fopen("/proc/self/mountinfo", "re") : NULL;
-	char *line = NULL;
-	size_t size = 0;
 	unsigned found = 0;
-	struct mount_row r;
 
-	while (f && getline(&line, &size, f) > 0)
-		if (mount_row_parse(line, &r) && r.paxfs && strcmp(r.place, s->mount) == 0)
-			found = minor(r.device); /* it names the connection */
-	free(line);
-	if (f)
-		fclose(f);
+	for (struct mount_scan scan = {0}; s->mount && mount_scan_next(&scan);)
+		if (scan.row.paxfs && strcmp(scan.row.place, s->mount) == 0)
+			found = minor(scan.row.device); /* it names the connection */
 	return found;
 }
 

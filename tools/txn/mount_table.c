@@ -23,24 +23,13 @@
 
 int mount_table_read(struct mount_table *t)
 {
-	FILE *f = fopen("/proc/self/mountinfo", "re");
-	char *line = NULL;
-	size_t size = 0;
+	struct mount_scan s = {0};
 
-	if (!f)
-		return cli_error(CLI_FAILED, "/proc/self/mountinfo: %s", strerror(errno));
-	while (getline(&line, &size, f) > 0) {
-		char *copy = mem_must_strdup(line);
-
+	for (; mount_scan_next(&s); s.row.line = NULL) {
 		t->rows = mem_must_realloc(t->rows, (t->count + 1) * sizeof(*t->rows));
-		if (mount_row_parse(copy, &t->rows[t->count]))
-			t->count++;
-		else
-			mem_free(copy);
+		t->rows[t->count++] = s.row;
 	}
-	free(line);
-	fclose(f);
-	return CLI_OK;
+	return s.error ? cli_error(CLI_FAILED, "/proc/self/mountinfo: %s", strerror(s.error)) : CLI_OK;
 }
 
 static const struct mount_row *row_at(const struct mount_table *t, const char *place)
@@ -73,7 +62,7 @@ const struct mount_row *mount_table_at(const struct mount_table *t, const char *
 void mount_table_release(struct mount_table *t)
 {
 	for (size_t i = 0; i < t->count; i++)
-		mem_free(t->rows[i].line);
+		free(t->rows[i].line);
 	mem_free(t->rows);
 	mem_free(t->control);
 	*t = (struct mount_table){0};

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include "tools/cli/mount_row.h"
+#include "mount/mount_row.h"
 
 struct mount_table {
 	struct mount_row *rows;

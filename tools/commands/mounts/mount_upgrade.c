@@ -29,25 +29,18 @@ struct found {
 	unsigned long long started_ns;
 };
 
-static bool read_first_line(const char *path, char out[PATH_MAX])
-{
-	FILE *f = fopen(path, "re");
-	bool found = f && fgets(out, PATH_MAX, f);
-
-	if (f)
-		(void)fclose(f);
-	return found;
-}
-
 /* A mount's id belongs to one namespace, and its path starts at the process's root. /proc/PID/root
  * is unreadable once a process has held a key. */
 static bool shares_root(pid_t pid)
 {
-	char path[32], theirs[PATH_MAX], ours[PATH_MAX];
+	struct mount_scan theirs = {.pid = pid}, ours = {0};
+	/* A peer in another pid namespace may have pid 0. */
+	bool same = pid > 0 && mount_scan_next(&theirs) && mount_scan_next(&ours) &&
+		    slice_eq(slice_of(theirs.row.line, theirs.len), slice_of(ours.row.line, ours.len));
 
-	snprintf(path, sizeof(path), "/proc/%d/mountinfo", (int)pid);
-	return read_first_line(path, theirs) && read_first_line("/proc/self/mountinfo", ours) &&
-	       strcmp(theirs, ours) == 0;
+	mount_scan_release(&theirs);
+	mount_scan_release(&ours);
+	return same;
 }
 
 /* Anybody may take such a name, so the listener's user and root directory decide. */

@@ -1,27 +1,21 @@
 /* See remount.h. */
 #include <errno.h>
-#include <mntent.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/xattr.h>
 #undef BLOCK_SIZE /* of <linux/fs.h> */
 
 #include "base/err.h"
-#include "mount/mount_type.h"
+#include "mount/mount_row.h"
 #include "tools/commands/mounts/remount.h"
 
 static bool paxfs_on(const char *path)
 {
-	FILE *f = setmntent("/proc/self/mounts", "re");
-	struct mntent *e;
 	bool found = false;
 
-	while (f && (e = getmntent(f)) != NULL)
-		if (strcmp(e->mnt_dir, path) == 0) /* the last one is on top */
-			found = mount_type_is_paxfs(e->mnt_type);
-	if (f)
-		endmntent(f);
+	for (struct mount_scan s = {0}; mount_scan_next(&s);)
+		if (strcmp(s.row.place, path) == 0) /* the last one is on top */
+			found = s.row.paxfs;
 	return found;
 }
 

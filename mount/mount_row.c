@@ -1,5 +1,6 @@
-#include "tools/cli/mount_row.h"
+#include "mount/mount_row.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/sysmacros.h>
@@ -46,11 +47,11 @@ static unsigned long flags_of(const char *options)
 }
 
 /* ID PARENT MAJOR:MINOR ROOT PLACE OPTIONS [TAG...] - TYPE SOURCE OPTIONS */
-bool mount_row_parse(char *line, struct mount_row *out)
+static bool parse_row(char *line, struct mount_row *out)
 {
 	struct mount_row r = {.line = line};
 	char *rest = line, *tail = strstr(line, " - "), *minor;
-	const char *type, *options, *owner;
+	const char *options, *owner;
 	unsigned major;
 
 	r.id = (unsigned)strtoul(next_field(&rest), NULL, 10);
@@ -63,9 +64,9 @@ bool mount_row_parse(char *line, struct mount_row *out)
 	r.place = next_field(&rest);
 	r.flags = flags_of(next_field(&rest));
 	rest = tail + strlen(" - ");
-	type = next_field(&rest);
-	r.paxfs = mount_type_is_paxfs(type);
-	r.autofs = strcmp(type, "autofs") == 0;
+	r.type = next_field(&rest);
+	r.paxfs = mount_type_is_paxfs(r.type);
+	r.autofs = strcmp(r.type, "autofs") == 0;
 	r.source = next_field(&rest);
 	options = next_field(&rest);
 	r.flags |= flags_of(options) & ST_RDONLY;
@@ -73,6 +74,32 @@ bool mount_row_parse(char *line, struct mount_row *out)
 	r.owner = owner ? (uid_t)strtoul(owner + strlen(",user_id="), NULL, 10) : 0;
 	*out = r;
 	return true;
+}
+
+void mount_scan_release(struct mount_scan *s)
+{
+	if (s->file)
+		(void)fclose(s->file);
+	free(s->row.line);
+	*s = (struct mount_scan){.error = s->error};
+}
+
+bool mount_scan_next(struct mount_scan *s)
+{
+	char path[32] = "/proc/self/mountinfo";
+	size_t size = s->len;
+
+	if (s->pid)
+		snprintf(path, sizeof(path), "/proc/%d/mountinfo", (int)s->pid);
+	if (!s->file && (s->file = fopen(path, "re")) == NULL)
+		s->error = errno;
+	while (s->file && getline(&s->row.line, &size, s->file) > 0) {
+		s->len = strlen(s->row.line);
+		if (parse_row(s->row.line, &s->row))
+			return true;
+	}
+	mount_scan_release(s);
+	return false;
 }
 
 bool mount_row_same_store(const struct mount_row *a, const struct mount_row *b)

@@ -1,13 +1,8 @@
 /* `paxfs mount`, and mount.paxfs with the conventions of mount(8). */
 #include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
-#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <sys/prctl.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/address_list.h"
@@ -15,16 +10,10 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "mount/handover/anchor_link.h"
-#include "mount/handover/anchor_parent.h"
-#include "mount/mount.h"
-#include "tools/cli/address_book.h"
 #include "tools/commands/access/cmd_access.h"
 #include "tools/commands/commands.h"
-#include "tools/ask/interrupt.h"
-#include "tools/commands/mounts/host_names.h"
 #include "tools/commands/mounts/log_syslog.h"
-#include "tools/commands/mounts/mount_upgrade.h"
+#include "tools/commands/mounts/mount_args.h"
 #include "tools/commands/mounts/persist.h"
 #include "tools/commands/mounts/remount.h"
 #include "tools/commands/deploy/service.h"
@@ -40,34 +29,16 @@ static const char help[] =
 	"Mounts the store whose nodes listen at A,B,C on the directory MNT, and returns\n"
 	"once the mount works. `paxfs umount` or umount(8) ends it.\n\n";
 
-struct mount_args {
-	const char *source, *log, *token_file;
-	char *found; /* the source, if nobody has typed it; owned */
-	char *named; /* the source, with all ports; owned */
-	char *typed_options; /* owned */
-	char *mountpoint; /* absolute; owned */
-	struct mount_options options;
-	uint64_t timeout_ns;
-	bool foreground, persist, verbose, upgrades, has_output;
-	struct mount_upgrade upgrade;
-	int anchor_fd;				   /* -1: this process is no server */
-	const char *anchor_endpoints, *anchor_cwd; /* as they were at the mount's start */
-	bool served;				   /* in this run of the anchor */
-	int ready_fd; /* -1: none */
-	struct keyring *keyring;
-	struct msg notice; /* for the user, once it is mounted */
-};
-
-static char *path_from(const char *dir, const char *path)
+char *mount_args_path(const char *dir, const char *path)
 {
 	if (path[0] == '/' || !dir || !dir[0])
 		return mem_must_strdup(path);
 	return mem_must_printf("%s/%s", dir, path);
 }
 
-static int open_log(const struct mount_args *a, const char *dir, struct msg *m)
+int mount_args_open_log(const struct mount_args *a, const char *dir, struct msg *m)
 {
-	char *path = a->log ? path_from(dir, a->log) : NULL;
+	char *path = a->log ? mount_args_path(dir, a->log) : NULL;
 	int err = path ? logger_open(path, m) : 0;
 
 	mem_free(path);
@@ -78,329 +49,16 @@ static int open_log(const struct mount_args *a, const char *dir, struct msg *m)
 	return err;
 }
 
-/* ---- the server ---- */
-
-#define NOWHERE "127.0.0.1:0" /* the endpoint until a host name resolves; nobody can listen there */
-
-static struct anchor_link to_anchor;
-
-static void on_admitted(void *ctx)
-{
-	struct mount_args *a = ctx;
-	const struct kv_trust *t = &a->keyring->trust;
-
-	a->options.observer = t->who.role == KV_ROLE_READER;
-	if (keyring_is_open_store(a->keyring))
-		msg_set(&a->notice, 0, KEYRING_OPEN_STORE);
-	else if (t->runner_guessed)
-		msg_set(&a->notice, 0, "trusting user %u, who runs the first node that answered; "
-			"-o store_owner=%u makes sure", t->runner, t->runner);
-	else if (a->options.observer && !a->options.read_only)
-		msg_set(&a->notice, 0, "your key may only read: mounting read-only");
-	a->options.read_only |= a->options.observer;
-	a->options.local_locks |= a->options.observer;
-	if (a->notice.text[0])
-		log_info("%s", a->notice.text);
-}
-
-static int open_keyring(struct mount_args *a, const char *dir, struct msg *m)
-{
-	const char *named = a->options.key_file ? a->options.key_file : secure_getenv("PAXFS_KEY_FILE");
-	char *path = named ? path_from(named[0] ? dir : NULL, named) : NULL;
-	int err = keyring_open(path, &a->keyring, m);
-
-	mem_free(path);
-	if (!err)
-		err = keyring_aim(a->keyring, a->named, a->anchor_endpoints, m);
-	if (err)
-		return err;
-	if (a->options.store_owner != KV_NO_UID)
-		keyring_trust_user(a->keyring, a->options.store_owner);
-	keyring_for_mount(a->keyring);
-	return 0;
-}
-
 /* No sooner than it serves: autofs lets only its automounter's process group touch the mount point. */
-static void leave_session(const struct mount_args *a)
+void mount_args_leave_session(const struct mount_args *a)
 {
 	if (!a->foreground)
 		(void)setsid();
 }
 
-static void on_serving(void *ctx, struct mount *mt)
-{
-	const struct mount_args *a = ctx;
-
-	(void)mt;
-	leave_session(a);
-	anchor_link_serving(&to_anchor, a->notice.text);
-}
-
-static void on_shrinking(void)
-{
-	anchor_link_shrinking(&to_anchor);
-}
-
-/* Mounts or takes over, and serves; 0 or an error with its message. */
-static int serve(struct mount_args *a, struct msg *m)
-{
-	struct mount_config cfg = {.endpoints = a->anchor_endpoints,
-				   .mountpoint = a->mountpoint,
-				   .options = &a->options,
-				   .anchor = &to_anchor,
-				   .look_up = host_names_look_up,
-				   .admitted = on_admitted,
-				   .shrinking = on_shrinking,
-				   .replaces_dead = to_anchor.replaces_dead,
-				   /* Only the anchor may end the wait of a successor. */
-				   .connect_timeout_ns = to_anchor.device ? 0 : a->timeout_ns};
-	const char *dir = to_anchor.device || to_anchor.replaces_dead ? a->anchor_cwd : NULL;
-	int err = open_log(a, dir, m);
-
-	if (!err || to_anchor.device) /* a lost log directory must not cost the mount */
-		err = open_keyring(a, dir, m);
-	if (!err && chdir("/") != 0)
-		err = msg_set(m, ERR_IO, "cannot change to directory /: %s", strerror(errno));
-	if (!err) {
-		m->text[0] = '\0';
-		cfg.trust = &a->keyring->trust;
-		cfg.memory = address_book_open(cfg.endpoints);
-		host_names_init(a->named, cfg.endpoints);
-		err = mount_run(&cfg, true, on_serving, a, m);
-		address_book_close(cfg.memory);
-		if (err == ERR_ACCESS || err == ERR_UNTRUSTED)
-			(void)keyring_explain(a->keyring, m);
-	}
-	keyring_close(a->keyring);
-	return err;
-}
-
-static bool is_list(const char *word)
+bool mount_args_is_list(const char *word)
 {
 	return word[0] != '/' && strpbrk(word, ",:");
-}
-
-static int find_store(struct mount_args *a, struct msg *m)
-{
-	struct keyring *k = NULL;
-	int err = keyring_open(a->options.key_file, &k, m);
-
-	if (err)
-		return err;
-	a->found = keyring_only_store(k);
-	keyring_close(k);
-	if (!a->found)
-		return msg_set(m, ERR_USAGE, "the key file names no store: give its nodes' addresses");
-	a->source = a->found;
-	return 0;
-}
-
-/* The Kubernetes driver leaves the resolved addresses empty, and maybe the source. */
-static int run_server(struct mount_args *a)
-{
-	struct msg m = {""};
-	char *resolved = NULL;
-	int err;
-
-	(void)prctl(PR_SET_NAME, program_invocation_short_name);
-	signal(SIGHUP, SIG_IGN); /* until the log is open */
-	mount_die_at_faults();
-	err = anchor_link_open(&to_anchor, a->anchor_fd, &m);
-	if (!err && !a->source[0])
-		err = find_store(a, &m);
-	a->named = address_list_with_ports(a->source);
-	/* As given: mount(8) compares it with fstab. It ignores the slash, which tells commands
-	 * that a lone word is a host. */
-	if (!a->options.fsname)
-		a->options.fsname =
-			mem_must_printf("%s%s", a->source, is_list(a->source) ? "" : "/");
-	if (!err && !a->anchor_endpoints[0]) {
-		err = cli_resolve(a->named, &resolved, &m);
-		a->anchor_endpoints = resolved ? resolved : NOWHERE;
-		if (err == ERR_NOT_FOUND && to_anchor.device) /* an outage may include the resolver */
-			err = 0;
-	}
-	if (!err)
-		err = serve(a, &m);
-	if (err)
-		anchor_link_failed(&to_anchor, err, m.text[0] ? m.text : err_text(err));
-	mem_free(resolved);
-	return err ? CLI_FAILED : CLI_OK;
-}
-
-/* ---- the anchor ---- */
-
-static void on_ready(void *ctx, const char *notice)
-{
-	struct mount_args *a = ctx;
-
-	a->served = true;
-	service_ready();
-	leave_session(a);
-	if (a->ready_fd < 0)
-		return;
-	(void)prctl(PR_SET_PDEATHSIG, 0); /* from now on it lives without its parent */
-	if (dprintf(a->ready_fd, "%s\n", a->foreground ? "" : notice) < 0)
-		log_warn("cannot report that the mount is ready");
-	close(a->ready_fd);
-	a->ready_fd = -1;
-}
-
-/* As under earlier versions, the process called mount.paxfs is the one that comes back. */
-static int anchor_in_mount_unit(struct mount_args *a, struct anchor_parent *p, struct msg *m)
-{
-	int bare = persist_open_bare(p->path), err;
-
-	p->argv[0] = program_invocation_name;
-	(void)prctl(PR_SET_NAME, "paxfs-anchor");
-	err = anchor_parent_run(p, m);
-	while (a->ready_fd < 0 && !p->stopped && persist_await_remount(p->path, bare, !a->served)) {
-		a->served = false;
-		p->replaces_dead = true;
-		err = anchor_parent_run(p, m);
-		if (err && !a->served)
-			log_error(LOG_NAME, m->text);
-	}
-	return err;
-}
-
-/* Scripts read the server's fate from the anchor's exit status. */
-static void die_of(int signum)
-{
-	(void)prctl(PR_SET_DUMPABLE, 0); /* the server's core file stays */
-	signal(signum, SIG_DFL);
-	(void)raise(signum);
-}
-
-/* A server must not start with a standard descriptor closed: its own files would take the number. */
-static int keep_from_servers(int fd)
-{
-	int moved = fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
-	int null = fd <= STDERR_FILENO ? open("/dev/null", O_RDWR) : -1;
-
-	if (null < 0) {
-		close(fd);
-	} else if (null != fd) {
-		dup2(null, fd);
-		close(null);
-	}
-	return moved;
-}
-
-/* Running anchors give this command line to all later versions. */
-static int run_anchor(struct mount_args *a, const char *endpoints, struct msg *m)
-{
-	char cwd[PATH_MAX], real[PATH_MAX], timeout[32];
-	const char *argv[20] = {"paxfs-server", "mount", "", "--anchor-endpoints", endpoints,
-				"--anchor-cwd", getcwd(cwd, sizeof(cwd)) ? cwd : "/",
-				"-t", timeout, "-o", a->typed_options};
-	const char **more = argv + 11;
-	struct anchor_parent p = {.path = realpath(a->mountpoint, real) ? real : a->mountpoint,
-				  .argv = argv,
-				  .ready = on_ready,
-				  .shrinking = service_extend,
-				  .ctx = a};
-	int err = open_log(a, NULL, m);
-
-	if (err)
-		return err;
-	snprintf(timeout, sizeof(timeout), "%llums",
-		 (unsigned long long)((a->timeout_ns + NS_PER_MS - 1) / NS_PER_MS));
-	if (a->foreground)
-		*more++ = "-f";
-	if (a->verbose)
-		*more++ = "-v";
-	if (a->log) {
-		*more++ = "-L";
-		*more++ = a->log;
-	}
-	*more++ = "--";
-	*more++ = a->source;
-	*more = a->mountpoint;
-	if (a->ready_fd >= 0)
-		a->ready_fd = keep_from_servers(a->ready_fd);
-	p.program = anchor_own_program();
-	if (p.program < 0)
-		return msg_set(m, ERR_IO, "cannot open this program's file: %s", strerror(errno));
-	err = !a->foreground && persist_in_mount_unit() ? anchor_in_mount_unit(a, &p, m)
-							: anchor_parent_run(&p, m);
-	close(p.program);
-	if (p.signal)
-		die_of(p.signal);
-	return err;
-}
-
-/* Child of daemonize: reports one line to @report: its notice, or an error's number and text. */
-static _Noreturn void background_child(struct mount_args *a, const char *endpoints, int report)
-{
-	struct msg m = {""};
-	int err;
-
-	if (a->options.cache_fsync || a->options.cache_close)
-		persist_guard_queue();
-	a->ready_fd = report;
-	err = run_anchor(a, endpoints, &m);
-	if (err && a->ready_fd >= 0)
-		dprintf(a->ready_fd, "%d %s\n", err, m.text[0] ? m.text : err_text(err));
-	else if (err)
-		log_error(LOG_NAME, m.text[0] ? m.text : err_text(err));
-	_exit(err ? CLI_FAILED : CLI_OK);
-}
-
-static int store_trouble(struct cli_session *s, void *ctx)
-{
-	(void)ctx;
-	s->keyring->trust.is_operator = false; /* to be refused like the mount */
-	return cli_store_trouble(s);
-}
-
-/* Says to somebody at a terminal what the daemon, which reports to @report, is waiting for. */
-static void break_silence(const struct mount_args *a, const char *endpoints, int report)
-{
-	struct pollfd p = {.fd = report, .events = POLLIN};
-	struct cli_client_options o = {endpoints, CLI_TIMEOUT_NS, .key_file = a->options.key_file};
-
-	if (!isatty(STDERR_FILENO) || poll(&p, 1, (int)(CLI_SILENCE_NS / NS_PER_MS)) != 0)
-		return;
-	if (cli_run(&o, CLI_NO_CLIENT, store_trouble, NULL) != CLI_OK && !interrupt_came())
-		cli_error(0, "waiting for the store (Ctrl-C ends the command)");
-}
-
-/* Starts the daemon and waits until it has mounted or failed: 0 or its error and message. */
-static int run_background(struct mount_args *a, const char *endpoints, struct msg *m)
-{
-	char text[MSG_SIZE + 16];
-	size_t len = 0;
-	int code;
-	ssize_t n;
-	/* Whoever ends the command while it waits wants no mount. */
-	struct child c = {.channel = CHILD_PIPE,
-			  .stdio = CHILD_STDIO(CHILD_NULL, CHILD_NULL, CHILD_NULL),
-			  .closes_rest = true,
-			  .death_signal = SIGTERM};
-
-	if (child_start(&c) < 0)
-		return msg_set(m, ERR_IO, "cannot start the mount's process: %s", strerror(errno));
-	if (c.pid == 0)
-		background_child(a, endpoints, c.fd);
-	break_silence(a, endpoints, c.fd);
-	if (interrupt_came()) /* the daemon ends with this process */
-		return msg_set(m, ERR_INTERRUPTED, "%s", err_text(ERR_INTERRUPTED));
-	while ((n = read(c.fd, text + len, sizeof(text) - 1 - len)) > 0 || (n < 0 && errno == EINTR)) {
-		len += n > 0 ? (size_t)n : 0;
-		if (len == sizeof(text) - 1 || (len > 0 && text[len - 1] == '\n'))
-			break;
-	}
-	close(c.fd);
-	text[len] = '\0';
-	if (len > 0 && text[0] != '-')
-		return len == 1 ? 0 : cli_error(0, "%.*s", (int)len - 1, text);
-	(void)child_wait(&c);
-	text[strcspn(text, "\n")] = '\0';
-	code = atoi(text);
-	if (code >= 0)
-		return msg_set(m, ERR_IO, "the mount's process ended unexpectedly");
-	return msg_set(m, code, "%s", strchr(text, ' ') ? strchr(text, ' ') + 1 : text);
 }
 
 /* ---- what may go wrong ---- */
@@ -433,12 +91,12 @@ static int tell(const struct mount_args *a, int err, const struct msg *m)
 /* NULL: the words are as they should be. Else what is wrong with them; owned. */
 static char *wrong_words(const char *command, int count, char *const *words)
 {
-	if (count == 2 && is_list(words[1]) && !is_list(words[0]))
+	if (count == 2 && mount_args_is_list(words[1]) && !mount_args_is_list(words[0]))
 		return mem_must_printf("addresses come first: %s %s %s", command, words[1],
 				       words[0]);
 	if (count == 2)
 		return NULL;
-	if (count == 1 && is_list(words[0]))
+	if (count == 1 && mount_args_is_list(words[0]))
 		return mem_must_printf("the directory is missing: %s MNT", words[0]);
 	if (count == 1)
 		return mem_must_printf("the addresses of the store's nodes are missing: A,B,C %s",
@@ -461,7 +119,7 @@ static int run(struct mount_args *a, struct msg *m)
 	endpoints = cli_resolve_list(a->named, m);
 	if (!endpoints)
 		return ERR_USAGE;
-	err = a->foreground ? run_anchor(a, endpoints, m) : run_background(a, endpoints, m);
+	err = a->foreground ? mount_daemon_run(a, endpoints, m) : mount_daemon_start(a, endpoints, m);
 	mem_free(endpoints);
 	return err;
 }
@@ -470,7 +128,7 @@ static char *absolute_mountpoint(const char *path)
 {
 	char cwd[PATH_MAX];
 
-	return path_from(getcwd(cwd, sizeof(cwd)), path);
+	return mount_args_path(getcwd(cwd, sizeof(cwd)), path);
 }
 
 static void args_init(struct mount_args *a)
@@ -513,7 +171,7 @@ static int take_options(const char *command, const char *list, void *to)
 
 static int take_words(struct mount_args *a, int count, char *const *words)
 {
-	bool alone = count == 1 && !is_list(words[0]);
+	bool alone = count == 1 && !mount_args_is_list(words[0]);
 	struct keyring *k = NULL;
 	char *wrong = NULL;
 
@@ -617,7 +275,9 @@ static int run_words(struct mount_args *a, int count, char *const *words)
 		return cli_usage("mount", "--force, --if-changed and an output format need --upgrade");
 	if (take_words(a, count, words) != CLI_OK)
 		return CLI_USAGE;
-	return a->anchor_fd >= 0 && a->anchor_endpoints && a->source ? run_server(a) : run_command(a);
+	if (a->anchor_fd >= 0 && a->anchor_endpoints && a->source)
+		return mount_server_run(a);
+	return run_command(a);
 }
 
 int cmd_mount(int argc, char **argv)

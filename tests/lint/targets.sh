@@ -1,6 +1,7 @@
 #!/bin/bash
 # `make help` lists every phony target: each has `## what it does` behind its rule. And every system test runs:
 # tests/system/run.sh finds it in its folder, or a target names it. The cases of quick.list exist.
+# So do the tests that `make check-folder` chooses, for every folder.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "${1:-$here/../..}"
@@ -36,4 +37,5 @@ if [ -d tests/system ]; then
 		done
 	done < <(grep '^[a-z]' tests/system/quick.list)
 fi
+[ ! -e tests/check_folder.sh ] || problems_from < <(tests/check_folder.sh --list 2>&1 >/dev/null)
 finish

@@ -16,6 +16,7 @@
 
 #include "base/err.h"
 #include "base/log_priority.h"
+#include "base/mono_clock.h"
 
 #define LINE_SIZE 2048 /* bytes of one log line, "\n" included; longer texts are cut */
 #define TAG_SIZE  64
@@ -278,11 +279,8 @@ void logger_write(enum log_level level, const char *fmt, ...)
 /* Whether the call site may write now. *dropped: how many were not written before. */
 static bool limit_pass(struct logger_limit *l, unsigned per_s, unsigned long *dropped)
 {
-	struct timespec now;
-	unsigned long long s;
+	unsigned long long s = mono_clock_ns() / NS_PER_S + 1; /* 0 is "never used" */
 
-	clock_gettime(CLOCK_MONOTONIC, &now);
-	s = (unsigned long long)now.tv_sec + 1; /* 0 is "never used" */
 	if (l->window_s != s) {
 		l->window_s = s;
 		l->count = 0;

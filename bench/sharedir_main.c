@@ -8,10 +8,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
-#include "base/env.h"
+#include "base/mono_clock.h"
 
 #define NAME_FORMAT "%u.%" PRIu64
 
@@ -23,14 +22,6 @@ static struct side {
 	pthread_t thread;
 } sides[2];
 static uint64_t stats, end_ns;
-
-static uint64_t now_ns(void)
-{
-	struct timespec t;
-
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
-}
 
 _Noreturn static void fail(const char *what)
 {
@@ -70,7 +61,7 @@ static void *work(void *arg)
 {
 	struct side *s = arg;
 
-	while (now_ns() < end_ns) {
+	while (mono_clock_ns() < end_ns) {
 		create_next(s);
 		for (uint64_t i = 0; i < stats; i++)
 			stat_file(s, &sides[(s->index + 1 + i) % 2], i / 2);
@@ -94,7 +85,7 @@ int main(int argc, char **argv)
 		if (sides[i].dir < 0)
 			fail(argv[3 + i]);
 	}
-	begin_ns = now_ns();
+	begin_ns = mono_clock_ns();
 	end_ns = begin_ns + (uint64_t)(seconds * 1e9);
 	for (unsigned i = 0; i < 2; i++)
 		if (pthread_create(&sides[i].thread, NULL, work, &sides[i]) != 0)
@@ -102,6 +93,6 @@ int main(int argc, char **argv)
 	for (unsigned i = 0; i < 2; i++)
 		pthread_join(sides[i].thread, NULL);
 	printf("%" PRIu64 "\n",
-	       (uint64_t)((sides[0].calls + sides[1].calls) * NS_PER_S / (now_ns() - begin_ns)));
+	       (uint64_t)((sides[0].calls + sides[1].calls) * NS_PER_S / (mono_clock_ns() - begin_ns)));
 	return 0;
 }

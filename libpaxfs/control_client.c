@@ -204,19 +204,11 @@ void channel_discard(struct channel *c, const char *id)
 
 /* ---- retries ---- */
 
-uint64_t channel_now_ns(void)
-{
-	struct timespec now;
-
-	clock_gettime(CLOCK_MONOTONIC, &now);
-	return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
-}
-
 /* A random pause of up to 2, 4, ... 64 times what the run took: contenders spread out until they
  * seldom overlap. */
 struct timespec channel_back_off(unsigned tries, uint64_t began_ns)
 {
-	uint64_t now = channel_now_ns(), seed = now ^ (uint64_t)gettid() << 32;
+	uint64_t now = mono_clock_ns(), seed = now ^ (uint64_t)gettid() << 32;
 	uint64_t ns = (now - began_ns) << u64_min(tries, BACKOFF_DOUBLINGS_MAX);
 
 	ns = splitmix64(&seed) % (u64_min(ns, BACKOFF_NS_MAX) + 1);

@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <time.h>
 
+#include "base/mono_clock.h"
 #include "base/msg.h"
 
 #define CHANNEL_ID_SIZE 24u
@@ -55,7 +56,6 @@ int channel_touch(struct channel *c, const char *id);
  * but in the background. */
 void channel_discard(struct channel *c, const char *id);
 
-uint64_t channel_now_ns(void);
 /* How long to wait after the failure of run number @tries, which began at @began_ns. */
 struct timespec channel_back_off(unsigned tries, uint64_t began_ns);
 

@@ -389,7 +389,7 @@ int paxfs_run(const char *mount, unsigned retries, int (*fn)(int dirfd, void *ar
 	if (!fn)
 		return -EINVAL;
 	for (unsigned retried = 0, busy = 0;; retried++) {
-		uint64_t began_ns = channel_now_ns();
+		uint64_t began_ns = mono_clock_ns();
 		struct paxfs_txn *txn;
 		struct timespec left;
 		int rc = paxfs_begin(mount, 0, &txn);

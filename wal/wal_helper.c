@@ -107,7 +107,7 @@ static void created(struct wal *w, bool creates, bool ok)
 	wal__lock(w);
 	if (creates)
 		w->create_failed = !ok;
-	w->create_failed_ns = wal__now_ns();
+	w->create_failed_ns = mono_clock_ns();
 	wal__unlock(w);
 }
 

@@ -11,6 +11,7 @@
 #include <stdatomic.h>
 
 #include "base/list.h"
+#include "base/mono_clock.h"
 #include "cell/cell_set.h"
 #include "wal/wal.h"
 #include "wal/wal_device.h"
@@ -177,8 +178,6 @@ static inline uint64_t wal__max(uint64_t a, uint64_t b)
 {
 	return a > b ? a : b;
 }
-
-uint64_t wal__now_ns(void);
 
 /* wal.c: as wal_append, but the payload of a record with cells is in its stored form */
 uint64_t wal__append_stored(struct wal *w, const struct wal_record *r);

@@ -1,7 +1,6 @@
 /* Segments: which are free, which is next, how much room there is. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <time.h>
 
 #include "base/check.h"
 #include "base/mem.h"
@@ -11,14 +10,6 @@
 #define TRY_AGAIN_NS	  1000000000u /* after a segment could not be made */
 #define SEGMENTS_SHORT	   4u /* fewer free ones, or ones that may be made, than this are few */
 #define TAKE_MARGIN	   4u /* this part of a segment is kept for promises and marks */
-
-uint64_t wal__now_ns(void)
-{
-	struct timespec t;
-
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
-}
 
 void wal__segment_name(char out[WAL_DEVICE_NAME_MAX], uint32_t number)
 {
@@ -98,7 +89,7 @@ static struct wal_segment *file_next(struct wal *w)
 
 static uint64_t device_free(struct wal *w)
 {
-	uint64_t now = wal__now_ns();
+	uint64_t now = mono_clock_ns();
 
 	if (w->inline_io || w->free_bytes_at_ns == 0 || now - w->free_bytes_at_ns > FREE_BYTES_AGE_NS) {
 		w->free_bytes = w->device->ops->free_bytes(w->device);
@@ -205,7 +196,7 @@ static bool may_prepare(const struct wal *w)
 
 static bool may_try_again(const struct wal *w)
 {
-	return w->inline_io || wal__now_ns() - w->create_failed_ns >= TRY_AGAIN_NS;
+	return w->inline_io || mono_clock_ns() - w->create_failed_ns >= TRY_AGAIN_NS;
 }
 
 void wal__space_tend(struct wal *w)

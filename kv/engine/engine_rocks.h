@@ -25,6 +25,7 @@
 #define PAXFS_KV_ENGINE_ROCKS_H
 
 #include "base/bytes.h"
+#include "base/mono_clock.h"
 #include "base/u64.h"
 #include "kv/engine/engine_blobs.h"
 #include "kv/engine/engine_internal.h"
@@ -329,7 +330,6 @@ void rocks__room_changed(struct rocks *r); /* compactions may now free space. An
 
 /* ---- engine_rocks_worker.c ---- */
 
-uint64_t rocks__now_ns(void);
 void rocks__pause(void); /* between two looks for something that sends no signal */
 void rocks__worker_init(struct rocks_worker *w);
 void rocks__worker_release(struct rocks_worker *w);

@@ -50,7 +50,7 @@ static uint64_t room_at_most(struct rocks *r)
 static bool survey(struct rocks *r, unsigned family)
 {
 	struct rocks_blobs *b = &r->blobs[family];
-	uint64_t garbage = rocks__files(r, family).garbage, begin = rocks__now_ns(), end;
+	uint64_t garbage = rocks__files(r, family).garbage, begin = mono_clock_ns(), end;
 	struct blob_map m;
 	char *text;
 
@@ -69,7 +69,7 @@ static bool survey(struct rocks *r, unsigned family)
 	b->yield_of = garbage;
 	blob_map_release(&m);
 	rocksdb_free(text);
-	end = rocks__now_ns();
+	end = mono_clock_ns();
 	b->yield_next_ns = end + (end - begin) * SURVEY_PAUSE;
 	return true;
 }
@@ -100,7 +100,7 @@ static bool is_wanted(struct rocks *r, unsigned family, uint64_t usable)
 	struct rocks_files f = rocks__files(r, family);
 
 	return f.garbage <= f.blobs && blob_watch_look(&r->blobs[family].watch, f.blobs, f.garbage,
-						       usable, rocks__now_ns());
+						       usable, mono_clock_ns());
 }
 
 /* RocksDB takes floor(share * files) of them. */

@@ -175,7 +175,7 @@ static int scan_new_copy(struct disk_source *s)
 	err = rocks__manifest_mend(s->rocks->manifest);
 	if (err)
 		return err;
-	s->until_ns = rocks__now_ns() + COPY_NS;
+	s->until_ns = mono_clock_ns() + COPY_NS;
 	rocksdb_disable_file_deletions(s->rocks->db, &text);
 	CHECK(text == NULL);
 	err = open_copy(&s->copy);
@@ -258,7 +258,7 @@ static void disk_free(struct engine_source *base)
 		s = atomic_exchange(&r->parked.source, s);
 	}
 	destroy(s);
-	rocks__disk_tend(r, rocks__now_ns());
+	rocks__disk_tend(r, mono_clock_ns());
 }
 
 int rocks__disk_source(struct engine_group *g, struct engine_pos from, struct engine_source **out)

@@ -71,7 +71,7 @@ static bool has_space(struct rocks *r, unsigned family, uint64_t usable)
 
 static bool purge(struct rocks *r, unsigned family)
 {
-	uint64_t begin = rocks__now_ns(), end;
+	uint64_t begin = mono_clock_ns(), end;
 	uint8_t last[ROCKS_PREFIX];
 
 	if (!may_have_range_deletes(r, family))
@@ -79,7 +79,7 @@ static bool purge(struct rocks *r, unsigned family)
 	memset(last, 0xff, sizeof(last));
 	rocks__compact(r, family, slice_of(last, 0), slice_of(last, sizeof(last)));
 	rocks__room_changed(r);
-	end = rocks__now_ns();
+	end = mono_clock_ns();
 	r->purge.next_ns[family] = end + (end - begin) * RETRY_PAUSE;
 	return !may_have_range_deletes(r, family);
 }
@@ -87,7 +87,7 @@ static bool purge(struct rocks *r, unsigned family)
 bool rocks__purge_tend(struct rocks *r, uint64_t usable)
 {
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
-		if (!rocks__is_unpurged(r, i) || rocks__now_ns() < r->purge.next_ns[i] ||
+		if (!rocks__is_unpurged(r, i) || mono_clock_ns() < r->purge.next_ns[i] ||
 		    !has_space(r, i, usable) || !purge(r, i))
 			continue;
 		atomic_store(&r->dirty, true);

@@ -89,7 +89,7 @@ static bool take(struct rocks *r, enum rocks_purpose purpose, uint64_t bytes)
 	uint64_t before, step;
 
 	pthread_mutex_lock(&r->reserve.lock);
-	r->reserve.needed_ns = rocks__now_ns();
+	r->reserve.needed_ns = mono_clock_ns();
 	before = kept(r);
 	step = u64_min((bytes + BLOCK_BYTES - 1) / BLOCK_BYTES * BLOCK_BYTES,
 		       rocks__reserve_offers(r, purpose));
@@ -128,7 +128,7 @@ static bool grow(struct rocks *r, uint64_t leave)
 	int fd, err;
 
 	if (end == kept(r) ||
-	    (r->reserve.needed_ns && rocks__now_ns() - r->reserve.needed_ns < GROW_NS))
+	    (r->reserve.needed_ns && mono_clock_ns() - r->reserve.needed_ns < GROW_NS))
 		return false;
 	fd = open(r->reserve.path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
 	if (fd < 0)
@@ -227,11 +227,11 @@ static ssize_t insist(struct rocks *r, const struct rocks_call *c, const char *n
 			if (!waits)
 				atomic_fetch_add(waiting, 1);
 			waits = true;
-			if (said_ns == 0 || rocks__now_ns() - said_ns >= 60 * NS_PER_S) {
+			if (said_ns == 0 || mono_clock_ns() - said_ns >= 60 * NS_PER_S) {
 				logger_write_limited(&limit, 1, LOG_ERROR_,
 						     "engine %s: no space left; waiting for free space",
 						     r->dir);
-				said_ns = rocks__now_ns();
+				said_ns = mono_clock_ns();
 			}
 			rocks__pause();
 		}
@@ -265,12 +265,12 @@ static bool probe(const struct rocks *r, uint64_t bytes)
 /* Only the node's log still has the data of a failed sync. Returns when the engine closes. */
 static void await_reopen(struct rocks *r, uint64_t bytes)
 {
-	uint64_t probe_ns = rocks__now_ns() + PROBE_NS;
+	uint64_t probe_ns = mono_clock_ns() + PROBE_NS;
 
 	atomic_fetch_add(&r->reserve.starved, 1);
 	log_error("engine %s: no space left for a sync; waiting for free space", r->dir);
 	for (; !atomic_load(&r->reserve.closing); rocks__pause()) {
-		if (!r->reopen || rocks__now_ns() < probe_ns)
+		if (!r->reopen || mono_clock_ns() < probe_ns)
 			continue;
 		if (probe(r, u64_max(bytes, atomic_load(&r->memtable_bytes))) &&
 		    !atomic_load(&r->base.stops_waiting)) {
@@ -278,7 +278,7 @@ static void await_reopen(struct rocks *r, uint64_t bytes)
 			r->reopen(r->ctx);
 			probe_ns = UINT64_MAX;
 		} else {
-			probe_ns = rocks__now_ns() + PROBE_NS;
+			probe_ns = mono_clock_ns() + PROBE_NS;
 		}
 	}
 }

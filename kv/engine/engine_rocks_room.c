@@ -89,7 +89,7 @@ static bool merge_tombstones(struct rocks *r, struct keeper *k)
 		if (r->no_compaction || !grows_with_the_store(i))
 			continue;
 		k->due[i] = rocks__tombstones_tend(r, i, &k->tombstones[i], k->room.is_short,
-						   rocks__now_ns());
+						   mono_clock_ns());
 		if (k->due[i] == ROCKS_MERGE_NEW)
 			merge_tables(r, k);
 		runs |= k->due[i] == ROCKS_MERGE_RUNS;
@@ -137,7 +137,7 @@ static void look(struct rocks *r, struct keeper *k)
 	if (r->no_compaction)
 		return;
 	rocks__check_broken(r);
-	seen.now_ns = rocks__now_ns();
+	seen.now_ns = mono_clock_ns();
 	todo = engine_room_look(room, &seen);
 	merge_tables(r, k);
 	if (todo.flush || seen.unflushed == 0)
@@ -151,15 +151,15 @@ static void *keeper(void *arg)
 {
 	struct rocks *r = arg;
 	struct keeper k = {0};
-	uint64_t checked_ns = rocks__now_ns();
+	uint64_t checked_ns = mono_clock_ns();
 	bool soon;
 
 	do {
 		look(r, &k);
-		rocks__disk_tend(r, rocks__now_ns());
-		if (rocks__now_ns() - checked_ns >= MANIFEST_NS) {
+		rocks__disk_tend(r, mono_clock_ns());
+		if (mono_clock_ns() - checked_ns >= MANIFEST_NS) {
 			(void)rocks__manifest_mend(r->manifest);
-			checked_ns = rocks__now_ns();
+			checked_ns = mono_clock_ns();
 		}
 		soon = k.room.is_short ||
 		       atomic_load(&r->room.settled) != atomic_load(&r->room.changes);

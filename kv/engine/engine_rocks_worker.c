@@ -1,4 +1,4 @@
-/* The engine's own threads, and its clock. */
+/* The engine's own threads. */
 #include <rocksdb/c.h>
 
 #include <signal.h>
@@ -9,14 +9,6 @@
 #include "base/err.h"
 #include "base/stack_signal.h"
 #include "kv/engine/engine_rocks.h"
-
-uint64_t rocks__now_ns(void)
-{
-	struct timespec t;
-
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
-}
 
 void rocks__pause(void)
 {
@@ -79,7 +71,7 @@ void rocks__worker_wake(struct rocks_worker *w)
 
 bool rocks__worker_sleep(struct rocks_worker *w, uint64_t ns)
 {
-	uint64_t end = rocks__now_ns() + ns;
+	uint64_t end = mono_clock_ns() + ns;
 	struct timespec until = {.tv_sec = (time_t)(end / NS_PER_S), .tv_nsec = (long)(end % NS_PER_S)};
 	bool goes_on;
 

@@ -5,10 +5,10 @@
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/mono_clock.h"
 #include "net/address.h"
 
 static int begin(struct probe *p)
@@ -50,10 +50,7 @@ static void finish(struct probe *p, struct pollfd *f)
 
 static int64_t now_ms(void)
 {
-	struct timespec t;
-
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+	return (int64_t)(mono_clock_ns() / NS_PER_MS);
 }
 
 void probe_all(struct probe *list, uint32_t count, int wait_ms)

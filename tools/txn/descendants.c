@@ -132,12 +132,12 @@ static bool has_children(void)
 /* A census misses the child of a process that forks and exits meanwhile, so two must agree. */
 void descendants_await(const struct transaction *t)
 {
-	uint64_t begun_ns = channel_now_ns(), idle_ids = UINT64_MAX;
+	uint64_t begun_ns = mono_clock_ns(), idle_ids = UINT64_MAX;
 	bool named = t->quiet;
 	struct census c;
 
 	while (t->wait_ns > 0 && !signals_interrupt() && has_children()) {
-		uint64_t waited_ns = channel_now_ns() - begun_ns;
+		uint64_t waited_ns = mono_clock_ns() - begun_ns;
 
 		take_census(&t->mounts, &c);
 		if (c.users == 0 && c.ids == idle_ids)

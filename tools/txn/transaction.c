@@ -42,7 +42,7 @@ int transaction_touch(struct transaction *t)
 
 static void show_progress(struct transaction *t)
 {
-	uint64_t now = channel_now_ns();
+	uint64_t now = mono_clock_ns();
 	struct msg text;
 
 	if (t->quiet || now < t->asked_ns + NS_PER_S)
@@ -88,7 +88,7 @@ int transaction_ask(struct transaction *t, const char *verb)
 	json_decref(t->conflicts);
 	t->conflicts = json_array();
 	t->committing = strcmp(verb, "commit") == 0;
-	t->asked_ns = channel_now_ns();
+	t->asked_ns = mono_clock_ns();
 	t->percent = 0;
 	if (ticks)
 		timer_settime(timer, 0, &seconds, NULL);

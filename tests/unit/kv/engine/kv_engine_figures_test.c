@@ -137,7 +137,7 @@ static void a_scrub_opens_the_database_once_a_minute(void)
 	CHECK_OK(check(TABLE_BLOCK, "A"));
 	CHECK_OK(check(TABLE_BLOCK, "K"));
 	CHECK_INT_EQ(opens, 1);
-	rocks__disk_tend(r, rocks__now_ns() + 60 * NS_PER_S);
+	rocks__disk_tend(r, mono_clock_ns() + 60 * NS_PER_S);
 	CHECK_U64_EQ(rocks__property(r, ROCKS_META, "rocksdb.is-file-deletions-enabled"), 1);
 	CHECK_OK(check(TABLE_BLOCK, "U"));
 	CHECK_INT_EQ(opens, 2);
@@ -147,12 +147,12 @@ static void a_scrub_opens_the_database_once_a_minute(void)
 
 static void a_short_disk_gets_its_deleted_files_back(void)
 {
-	uint64_t end = rocks__now_ns() + 30 * NS_PER_S;
+	uint64_t end = mono_clock_ns() + 30 * NS_PER_S;
 
 	CHECK_OK(check(0, ""));
 	engine_promise(fx.engine, UINT64_MAX);
 	rocks__room_changed(r);
-	while (atomic_load(&r->parked.source) && rocks__now_ns() < end)
+	while (atomic_load(&r->parked.source) && mono_clock_ns() < end)
 		rocks__pause();
 	CHECK_TRUE(!atomic_load(&r->parked.source));
 }

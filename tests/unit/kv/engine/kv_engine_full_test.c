@@ -48,11 +48,11 @@ static bool goes_on(uint64_t since_ns)
 	if (engine_wants_flush(e))
 		(void)engine_flush(e);
 	rocks__pause();
-	return rocks__now_ns() - since_ns < 30 * NS_PER_S;
+	return mono_clock_ns() - since_ns < 30 * NS_PER_S;
 }
 
 #define UNTIL(cond)                                                                                \
-	for (uint64_t since = rocks__now_ns(); !(cond);)                                           \
+	for (uint64_t since = mono_clock_ns(); !(cond);)                                           \
 	check_true(CHECK_AT("UNTIL(" #cond ")"), goes_on(since))
 
 static void open_engine(void)

@@ -238,8 +238,8 @@ static unsigned unpurged(void)
 
 static void await_purge(void)
 {
-	for (uint64_t end = rocks__now_ns() + 60 * NS_PER_S; unpurged(); rocks__pause())
-		CHECK_TRUE(rocks__now_ns() < end);
+	for (uint64_t end = mono_clock_ns() + 60 * NS_PER_S; unpurged(); rocks__pause())
+		CHECK_TRUE(mono_clock_ns() < end);
 }
 
 static void an_aborted_transfer_keeps_its_number(void)

@@ -48,12 +48,12 @@ static void commit(unsigned first, unsigned count, bool put)
 
 static void settle(void)
 {
-	uint64_t end = rocks__now_ns() + 120 * NS_PER_S;
+	uint64_t end = mono_clock_ns() + 120 * NS_PER_S;
 
 	CHECK_OK(engine_flush(fx.engine));
 	rocks__room_changed(r);
 	while (atomic_load(&r->room.settled) != atomic_load(&r->room.changes)) {
-		CHECK_TRUE(rocks__now_ns() < end);
+		CHECK_TRUE(mono_clock_ns() < end);
 		rocks__pause();
 	}
 }

@@ -3,13 +3,13 @@
  * milliseconds that took. */
 #include <err.h>
 #include <fcntl.h>
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/thread.h"
 #include "bench/bench_clock.h"
 
 #define SIZE 4096
@@ -41,7 +41,7 @@ int main(int argc, char **argv)
 
 	if (argc != 4)
 		errx(2, "usage: claimwait MS DIR SAME_DIR");
-	if (pthread_create(&writer, NULL, write_files, argv[2]) != 0)
+	if (thread_start("writer", THREAD_SAME_SIGNALS, write_files, argv[2], &writer) != 0)
 		errx(1, "cannot start the writer");
 	do
 		usleep((unsigned)strtoul(argv[1], NULL, 10) * 1000);

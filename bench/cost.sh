@@ -6,7 +6,7 @@ COST_KEYS=1000 # few, so that filling and deleting them does not count
 COST_COLUMNS="nodes groups call clients bytes per_second client_us loop_us apply_us log_us other_us"
 COST_COLUMNS+=" loop_writes apply_runs log_writes frames entries foreign_cores"
 
-# Prints the sums so far, from loop_us on. A thread without a name of its own writes the log.
+# Prints the sums so far, from loop_us on. All threads of no other kind count for the log.
 cost_counters() {
 	local status pid files=()
 

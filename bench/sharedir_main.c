@@ -3,7 +3,6 @@
  * Prints the calls a second of both together. Fails if a file that was created is not seen. */
 #include <fcntl.h>
 #include <inttypes.h>
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/mono_clock.h"
+#include "base/thread.h"
 
 #define NAME_FORMAT "%u.%" PRIu64
 
@@ -88,7 +88,7 @@ int main(int argc, char **argv)
 	begin_ns = mono_clock_ns();
 	end_ns = begin_ns + (uint64_t)(seconds * 1e9);
 	for (unsigned i = 0; i < 2; i++)
-		if (pthread_create(&sides[i].thread, NULL, work, &sides[i]) != 0)
+		if (thread_start("side", THREAD_SAME_SIGNALS, work, &sides[i], &sides[i].thread) != 0)
 			fail("start a thread");
 	for (unsigned i = 0; i < 2; i++)
 		pthread_join(sides[i].thread, NULL);

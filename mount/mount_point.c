@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <poll.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,12 +12,13 @@
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <sys/vfs.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/child.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/mono_clock.h"
+#include "base/thread.h"
 #include "mount/handover/anchor_link.h"
 #include "mount/mount_internal.h"
 #include "mount/mount_refusal.h"
@@ -57,19 +57,14 @@ static void *probe_main(void *path)
 static bool is_dead(const char *path)
 {
 	char *copy = mem_must_strdup(path);
-	struct timespec end;
 	pthread_t thread;
 	void *dead = NULL;
 
-	if (pthread_create(&thread, NULL, probe_main, copy) != 0) {
+	if (thread_start("probe", THREAD_SAME_SIGNALS, probe_main, copy, &thread) != 0) {
 		mem_free(copy);
 		return false;
 	}
-	clock_gettime(CLOCK_MONOTONIC, &end);
-	end.tv_sec += PROBE_S;
-	if (pthread_clockjoin_np(thread, &dead, CLOCK_MONOTONIC, &end) != 0)
-		pthread_detach(thread);
-	return dead != NULL;
+	return thread_join_until(thread, mono_clock_ns() + PROBE_S * NS_PER_S, &dead) == 0 && dead;
 }
 
 /* Of a path into a dead mount, only the part up to the mount's root can still be opened. */

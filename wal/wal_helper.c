@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/failpoint.h"
 #include "base/logger.h"
+#include "base/thread.h"
 #include "wal/wal_internal.h"
 
 static struct wal_header header_of(struct wal *w, const struct wal_segment *s)
@@ -186,7 +187,7 @@ static void *helper_main(void *arg)
 
 int wal__helper_start(struct wal *w, struct msg *m)
 {
-	if (pthread_create(&w->helper, NULL, helper_main, w) != 0)
+	if (thread_start("log-helper", THREAD_SAME_SIGNALS, helper_main, w, &w->helper) != 0)
 		return msg_set(m, ERR_NOMEM, "start the log's helper thread");
 	return 0;
 }

@@ -3,7 +3,6 @@
 #define PAXFS_CSI_GRPC_GRPC_H
 
 #include <protobuf-c/protobuf-c.h>
-#include <time.h>
 
 #include "base/buf.h"
 #include "base/msg.h"
@@ -11,7 +10,7 @@
 struct grpc_call {
 	const void *context; /* of the service */
 	const void *request; /* of the method's type; freed after the call */
-	struct timespec deadline;
+	uint64_t deadline_ns;
 	const char *_Atomic awaited; /* static text; a call that times out says "waiting for" it */
 	struct buf reply;
 	struct msg error;

@@ -1,15 +1,15 @@
 /* One HTTP/2 connection, with one call at a time. */
 #include <errno.h>
 #include <nghttp2/nghttp2.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 
 #include "base/bytes.h"
-#include "base/env.h"
 #include "base/err.h"
 #include "base/logger.h"
+#include "base/mono_clock.h"
+#include "base/thread.h"
 #include "base/u64.h"
 #include "base/utf8.h"
 #include "csi/grpc/grpc.h"
@@ -47,13 +47,10 @@ int grpc_reply(struct grpc_call *call, const ProtobufCMessage *message)
 
 unsigned grpc_timeout_s(const struct grpc_call *call, unsigned most_s)
 {
-	struct timespec now;
-	time_t left;
+	uint64_t now_s = mono_clock_ns() / NS_PER_S, end_s = call->deadline_ns / NS_PER_S;
 
-	clock_gettime(CLOCK_MONOTONIC, &now);
 	/* After its timeout, paxfs needs some seconds to find out which nodes are missing. */
-	left = (call->deadline.tv_sec - now.tv_sec) / 4;
-	return left < 1 ? 1 : (unsigned)u64_min((uint64_t)left, most_s);
+	return end_s < now_s + 4 ? 1 : (unsigned)u64_min((end_s - now_s) / 4, most_s);
 }
 
 static uint64_t parse_timeout(const char *text)
@@ -145,21 +142,16 @@ static void *method_main(void *user)
 /* A thread runs the method, so that the client gets an answer even if a mount never gives one. */
 static int run_method(struct connection *c, struct msg *m)
 {
-	struct timespec *end = &c->call.deadline;
 	pthread_t thread;
-	uint64_t ns;
 
-	clock_gettime(CLOCK_MONOTONIC, end);
-	ns = (uint64_t)end->tv_nsec + c->timeout_ns / 10 * 9;
-	end->tv_sec += (time_t)(ns / NS_PER_S);
-	end->tv_nsec = (long)(ns % NS_PER_S);
+	c->call.deadline_ns = mono_clock_ns() + c->timeout_ns / 10 * 9;
 	c->call.awaited = "the driver";
 	buf_reset(&c->call.reply);
 	buf_add_zeros(&c->call.reply, PREFIX_SIZE);
 	buf_must(&c->call.reply);
-	if (pthread_create(&thread, NULL, method_main, c) != 0)
+	if (thread_start(NULL, THREAD_SAME_SIGNALS, method_main, c, &thread) != 0)
 		return msg_set(m, ERR_NOMEM, "cannot start a thread");
-	c->overdue = pthread_clockjoin_np(thread, NULL, CLOCK_MONOTONIC, end) != 0;
+	c->overdue = thread_join_until(thread, c->call.deadline_ns, NULL) != 0;
 	if (c->overdue)
 		return msg_set(m, ERR_TIMEOUT, "timed out while waiting for %s", c->call.awaited);
 	*m = c->call.error;

@@ -1,13 +1,12 @@
 /* The engine's own threads. */
 #include <rocksdb/c.h>
 
-#include <signal.h>
 #include <time.h>
 
 #include "base/check.h"
 #include "base/env.h"
 #include "base/err.h"
-#include "base/stack_signal.h"
+#include "base/thread.h"
 #include "kv/engine/engine_rocks.h"
 
 void rocks__pause(void)
@@ -35,15 +34,10 @@ void rocks__worker_release(struct rocks_worker *w)
 
 int rocks__worker_start(struct rocks_worker *w, void *(*run)(void *arg), void *arg)
 {
-	sigset_t all, before;
 	int errnum;
 
 	CHECK(!w->runs);
-	sigfillset(&all);
-	sigdelset(&all, STACK_SIGNAL);
-	pthread_sigmask(SIG_SETMASK, &all, &before);
-	errnum = pthread_create(&w->thread, NULL, run, arg);
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	errnum = thread_start("engine", THREAD_STACK_SIGNAL, run, arg, &w->thread);
 	w->runs = errnum == 0;
 	return errnum ? err_from_errno(errnum) : 0;
 }

@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -12,6 +11,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 
 _Static_assert(sizeof(struct anchor_packet) >= 1064, "running anchors expect these fields");
 
@@ -155,11 +155,11 @@ static void *watch_main(void *arg)
 bool anchor_lifeline_watch(int lifeline, int socket)
 {
 	struct watch *w = mem_must_alloc(sizeof(*w));
-	pthread_t thread;
 
 	*w = (struct watch){map_mutex(lifeline), fcntl(socket, F_DUPFD_CLOEXEC, 3)};
-	if (w->mutex && w->socket >= 0 && pthread_create(&thread, NULL, watch_main, w) == 0)
-		return pthread_detach(thread) == 0;
+	if (w->mutex && w->socket >= 0 &&
+	    thread_start("lifeline", THREAD_SAME_SIGNALS, watch_main, w, NULL) == 0)
+		return true;
 	watch_free(w);
 	return false;
 }

@@ -19,6 +19,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
@@ -262,15 +263,10 @@ static void *open_and_close(void *arg)
 /* Signal handlers need the descriptors of the process. */
 static void sync_on_thread(struct mount_job *job)
 {
+	struct sync *s = container_of(job, struct sync, job);
 	pthread_t thread;
-	sigset_t all, old;
-	int failed;
 
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &old);
-	failed = pthread_create(&thread, NULL, open_and_close, container_of(job, struct sync, job));
-	pthread_sigmask(SIG_SETMASK, &old, NULL);
-	if (!failed)
+	if (thread_start(NULL, THREAD_NO_SIGNALS, open_and_close, s, &thread) == 0)
 		pthread_join(thread, NULL);
 }
 

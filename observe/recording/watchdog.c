@@ -1,7 +1,6 @@
 #include "observe/recording/watchdog.h"
 
 #include <poll.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <sys/eventfd.h>
 #include <time.h>
@@ -10,6 +9,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/msg.h"
+#include "base/thread.h"
 #include "observe/recording/journal.h"
 #include "observe/recording/stacks.h"
 
@@ -96,11 +96,7 @@ static void *watchdog_main(void *arg)
 	struct watchdog *w = arg;
 	struct pollfd bell = {.fd = w->bell, .events = POLLIN};
 	eventfd_t rings;
-	sigset_t all;
 
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, NULL);
-	pthread_setname_np(pthread_self(), "watchdog");
 	while (!atomic_load(&w->stopping)) {
 		look(w);
 		if (poll(&bell, 1, LOOK_MS) == 0)
@@ -118,7 +114,8 @@ struct watchdog *watchdog_new(const char *data_dir)
 	w->signals = !stacks_endanger(data_dir);
 	w->sample_s = journal_now_s() + SAMPLE_EVERY_S;
 	w->bell = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	if (w->bell >= 0 && pthread_create(&w->thread, NULL, watchdog_main, w) == 0)
+	if (w->bell >= 0 &&
+	    thread_start("watchdog", THREAD_NO_SIGNALS, watchdog_main, w, &w->thread) == 0)
 		return w;
 	if (w->bell >= 0)
 		close(w->bell);

@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <libgen.h>
 #include <poll.h>
-#include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -13,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/thread.h"
 #include "tools/backup/backup_internal.h"
 
 struct archive_output {
@@ -325,7 +325,7 @@ static int hand_over(struct archive_output *o, bool last, struct msg *m)
 	o->writing = full;
 	o->last = last;
 	atomic_store(&o->done, false);
-	error = pthread_create(&o->thread, NULL, write_thread, o);
+	error = thread_start(NULL, THREAD_SAME_SIGNALS, write_thread, o, &o->thread);
 	o->has_thread = error == 0;
 	return error ? cannot("write to", o->path, error, m) : 0;
 }

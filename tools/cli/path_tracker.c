@@ -3,11 +3,11 @@
 #include "tools/cli/path_tracker.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdatomic.h>
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/thread.h"
 
 struct path_look {
 	atomic_uint owners; /* the tracker, and the thread until it is done */
@@ -42,19 +42,17 @@ const char *path_tracker_shortcut(const struct path_tracker *t)
 static int start(struct path_tracker *t)
 {
 	struct path_look *l = mem_must_alloc(sizeof(*l));
-	pthread_t thread;
 
 	t->mounts = mounted_table_sum(t->path);
 	atomic_init(&l->owners, 2);
 	l->path = (struct mounted_path){.typed = t->path->typed,
 					.mount_id = t->path->mount_id,
 					.source = mem_must_strdup(t->path->source)};
-	if (pthread_create(&thread, NULL, look_main, l) != 0) {
+	if (thread_start("path", THREAD_SAME_SIGNALS, look_main, l, NULL) != 0) {
 		mounted_release(&l->path);
 		mem_free(l);
 		return ERR_NOMEM;
 	}
-	pthread_detach(thread);
 	t->look = l;
 	return 0;
 }

@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -10,6 +9,7 @@
 
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/thread.h"
 
 int own_file_open(int dir, const char *name, int flags)
 {
@@ -112,17 +112,13 @@ void own_writer_wait(struct own_writer *w)
 
 void own_writer_put(struct own_writer *w, char *text)
 {
-	sigset_t all, before;
-
 	pthread_mutex_lock(&w->lock);
 	mem_free(w->pending);
 	w->pending = text;
 	if (!w->writing) {
 		own_writer_wait(w); /* the thread has only to return */
-		sigfillset(&all);
-		pthread_sigmask(SIG_SETMASK, &all, &before);
-		w->writing = w->has_thread = pthread_create(&w->thread, NULL, write_main, w) == 0;
-		pthread_sigmask(SIG_SETMASK, &before, NULL);
+		w->writing = w->has_thread =
+			thread_start("own-file", THREAD_NO_SIGNALS, write_main, w, &w->thread) == 0;
 	}
 	pthread_mutex_unlock(&w->lock);
 }

@@ -1,7 +1,6 @@
 /* `paxfs node`: one server; with --mount also the mount (an embedded store: one process). */
 #include <errno.h>
 #include <fcntl.h>
-#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,6 +13,7 @@
 #include "base/heap.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "base/trace.h"
 #include "fs/volume.h"
 #include "kv/access/token.h"
@@ -155,7 +155,7 @@ static void *mount_main(void *arg)
 
 static void start_mount(struct node_run *r)
 {
-	r->mounting = pthread_create(&r->mount_thread, NULL, mount_main, r) == 0;
+	r->mounting = thread_start("mount", THREAD_SAME_SIGNALS, mount_main, r, &r->mount_thread) == 0;
 	if (!r->mounting) {
 		r->exit_code = cli_error(CLI_FAILED, "cannot start the mount's thread");
 		loop_stop(r->loop);

@@ -1,8 +1,10 @@
 /* `paxfs slow`: the slow calls that nodes and mounts remember. */
 #include <errno.h>
-#include <pthread.h>
 #include <sys/xattr.h>
 
+#include "base/mono_clock.h"
+#include "base/thread.h"
+#include "base/u64.h"
 #include "observe/recording/slow.h"
 #include "mount/mount_type.h"
 #include "tools/commands/commands.h"
@@ -167,15 +169,13 @@ static void *read_main(void *arg)
 /* Only the end of this process ends a call to a frozen mount. So a thread makes it, and may keep @r. */
 static int read_digest(struct reading *r, uint64_t timeout_ns)
 {
-	struct timespec end;
+	uint64_t wait_ns = (u64_min(timeout_ns, INT64_MAX) + NS_PER_S - 1) / NS_PER_S * NS_PER_S;
+	uint64_t end_ns = wait_ns ? mono_clock_ns() + wait_ns : UINT64_MAX;
 	pthread_t thread;
-	int error = pthread_create(&thread, NULL, read_main, r);
+	int error = thread_start("digest", THREAD_SAME_SIGNALS, read_main, r, &thread);
 
-	if (error)
-		return error;
-	clock_gettime(CLOCK_MONOTONIC, &end);
-	end.tv_sec += (time_t)((timeout_ns + NS_PER_S - 1) / NS_PER_S);
-	error = pthread_clockjoin_np(thread, NULL, CLOCK_MONOTONIC, timeout_ns ? &end : NULL);
+	if (!error)
+		error = thread_join_until(thread, end_ns, NULL);
 	return error ? error : r->error;
 }
 

@@ -1,12 +1,12 @@
 #include "tools/commands/mounts/host_names.h"
 
-#include <pthread.h>
 #include <stdatomic.h>
 #include <unistd.h>
 
 #include "base/address_list.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/thread.h"
 #include "net/net.h"
 
 #define PAUSE_S 2u /* between two lookups */
@@ -31,7 +31,6 @@ static void *look_up_main(void *unused)
 	char name[ADDRESS_SIZE_MAX], address[ADDRESS_SIZE_MAX], *found = NULL;
 	bool failed = false, changed = false;
 
-	(void)pthread_setname_np(pthread_self(), "resolver");
 	for (const char *rest = names.named; address_list_next(&rest, name);) {
 		if (net_resolve(name, address, NULL) != 0) {
 			failed = true;
@@ -66,15 +65,11 @@ void host_names_init(const char *named, const char *numeric)
 
 char *host_names_look_up(void)
 {
-	pthread_t thread;
 	char *news;
 
-	if (names.named && !atomic_exchange(&names.running, true)) {
-		if (pthread_create(&thread, NULL, look_up_main, NULL) == 0)
-			pthread_detach(thread);
-		else
-			names.running = false;
-	}
+	if (names.named && !atomic_exchange(&names.running, true) &&
+	    thread_start("resolver", THREAD_SAME_SIGNALS, look_up_main, NULL, NULL) != 0)
+		names.running = false;
 	news = atomic_exchange(&names.news, NULL);
 	if (news) {
 		mem_free(names.latest);

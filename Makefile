@@ -234,7 +234,7 @@ TSAN_BUILD = --no-print-directory BUILD=$(BUILD)-tsan OPT="-Og -g1 -w" SAN=-fsan
 # The runtime of gcc 12 cannot start on kernels that randomise addresses with more than 28 bits.
 TSAN_RUN := setarch -R
 THREADED := base_fiber base_logger cell_store net_loop wal_append wal_dir wal_fail kv_engine_blobs kv_engine_held \
-	kv_engine_figures kv_warm kv_node_cold net_offload
+	kv_engine_figures kv_warm kv_node_cold net_offload net_work_queue
 THREADED_BIN := $(foreach t,$(THREADED),$(BUILD)-tsan/$(basename $(or $(filter %/$(t)_test.c,$(TEST_SRC)),$(t))))
 tsan: ## The unit tests with ThreadSanitizer
 	@$(TSAN_RUN) $(MAKE) $(TSAN_BUILD) test-unit

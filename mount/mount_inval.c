@@ -10,9 +10,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/err.h"
 #include "base/mem.h"
 #include "mount/mount_internal.h"
+#include "net/work_queue.h"
 
 #define THREADS_MAX 64u
 
@@ -20,20 +20,14 @@ struct inval_item {
 	void (*work)(void *ctx);
 	void (*tell)(void *ctx);
 	void *ctx;
-	STAILQ_ENTRY(inval_item) link;
+	const struct mount_inval *pool;
+	struct work_item item;
 };
-STAILQ_HEAD(inval_queue, inval_item);
 
 struct mount_inval {
 	struct mount *mount;
-	pthread_t threads[THREADS_MAX];
-	unsigned thread_count; /* of the loop's thread */
-	pthread_mutex_t lock;
-	pthread_cond_t wake;
-	struct inval_queue todo, finished; /* guarded by lock, as what follows */
-	unsigned idle, running, todo_count;
-	bool stop;
-	struct loop_async *async;
+	struct work_queue *queue;
+	bool ended; /* nobody waits for the items any more */
 };
 
 static atomic_uint working; /* threads of all pools */
@@ -65,67 +59,28 @@ void mount_die_at_faults(void)
 			(void)sigaction(faults[i], &act, NULL);
 }
 
-static void *inval_main(void *arg)
+static void item_works(struct work_item *w)
 {
-	struct mount_inval *iv = arg;
-	struct inval_item *it;
+	const struct inval_item *it = container_of(w, struct inval_item, item);
 
-	pthread_mutex_lock(&iv->lock);
-	for (;;) {
-		iv->idle++;
-		while (STAILQ_EMPTY(&iv->todo) && !iv->stop)
-			pthread_cond_wait(&iv->wake, &iv->lock);
-		iv->idle--;
-		it = STAILQ_FIRST(&iv->todo);
-		if (!it)
-			break;
-		STAILQ_REMOVE_HEAD(&iv->todo, link);
-		iv->todo_count--;
-		iv->running++;
-		pthread_mutex_unlock(&iv->lock);
-		working++;
-		while (faulted)
-			pause();
-		it->work(it->ctx);
-		working--;
-		pthread_mutex_lock(&iv->lock);
-		iv->running--;
-		STAILQ_INSERT_TAIL(&iv->finished, it, link);
-		loop_async_send(iv->async);
-	}
-	pthread_mutex_unlock(&iv->lock);
-	return NULL;
+	working++;
+	while (faulted)
+		pause();
+	it->work(it->ctx);
+	working--;
 }
 
-static void on_finished(void *ctx)
-{
-	struct mount_inval *iv = ctx;
-	struct inval_queue done = STAILQ_HEAD_INITIALIZER(done);
-	struct inval_item *it, *next;
+static void job_ends(void *ctx);
 
-	pthread_mutex_lock(&iv->lock);
-	STAILQ_CONCAT(&done, &iv->finished);
-	pthread_mutex_unlock(&iv->lock);
-	STAILQ_FOREACH_SAFE(it, &done, link, next) {
+static void item_ends(struct work_item *w)
+{
+	struct inval_item *it = container_of(w, struct inval_item, item);
+
+	if (!it->pool->ended)
 		it->tell(it->ctx);
-		mem_free(it);
-	}
-}
-
-/* One more thread when all have something to do. Without one the item waits for those that are there. */
-static void hand_over(struct mount_inval *iv, struct inval_item *it)
-{
-	bool more;
-
-	pthread_mutex_lock(&iv->lock);
-	STAILQ_INSERT_TAIL(&iv->todo, it, link);
-	iv->todo_count++;
-	more = iv->idle < iv->todo_count;
-	pthread_cond_signal(&iv->wake);
-	pthread_mutex_unlock(&iv->lock);
-	if (more && iv->thread_count < THREADS_MAX &&
-	    pthread_create(&iv->threads[iv->thread_count], NULL, inval_main, iv) == 0)
-		iv->thread_count++;
+	else if (it->tell == job_ends)
+		mem_free(it->ctx);
+	mem_free(it);
 }
 
 void mount__inval_run(struct mount_inval *iv, void (*work)(void *ctx), void (*done)(void *ctx),
@@ -133,8 +88,8 @@ void mount__inval_run(struct mount_inval *iv, void (*work)(void *ctx), void (*do
 {
 	struct inval_item *it = mem_must_alloc(sizeof(*it));
 
-	*it = (struct inval_item){.work = work, .tell = done, .ctx = ctx};
-	hand_over(iv, it);
+	*it = (struct inval_item){work, done, ctx, iv, {.run = item_works, .done = item_ends}};
+	work_queue_push(iv->queue, &it->item);
 }
 
 struct inval_wait {
@@ -212,60 +167,29 @@ void mount__job_leave(struct mount_job *job)
 
 bool mount__inval_busy(struct mount_inval *iv)
 {
-	bool busy;
-
-	if (!iv)
-		return false;
-	pthread_mutex_lock(&iv->lock);
-	busy = iv->running > 0 || iv->todo_count > 0;
-	pthread_mutex_unlock(&iv->lock);
-	return busy;
+	return iv && work_queue_busy(iv->queue);
 }
 
 int mount__inval_new(struct mount *mt, struct mount_inval **out)
 {
+	struct work_threads threads = {"kernel-calls", THREAD_SAME_SIGNALS, .max = THREADS_MAX};
 	struct mount_inval *iv = mem_must_alloc(sizeof(*iv));
-	int err;
+	int err = work_queue_new_with(mt->loop, threads, &iv->queue);
 
-	*iv = (struct mount_inval){.mount = mt};
-	STAILQ_INIT(&iv->todo);
-	STAILQ_INIT(&iv->finished);
-	pthread_mutex_init(&iv->lock, NULL);
-	pthread_cond_init(&iv->wake, NULL);
-	err = loop_async_new(mt->loop, on_finished, iv, &iv->async);
-	if (!err && pthread_create(&iv->threads[0], NULL, inval_main, iv) != 0) {
-		loop_async_free(iv->async);
-		err = ERR_NOMEM;
-	}
 	if (err) {
 		mem_free(iv);
 		return err;
 	}
-	iv->thread_count = 1;
+	iv->mount = mt;
 	*out = iv;
 	return 0;
 }
 
 void mount__inval_free(struct mount_inval *iv)
 {
-	struct inval_item *it;
-
 	if (!iv)
 		return;
-	pthread_mutex_lock(&iv->lock);
-	iv->stop = true;
-	pthread_cond_broadcast(&iv->wake);
-	pthread_mutex_unlock(&iv->lock);
-	for (unsigned i = 0; i < iv->thread_count; i++)
-		pthread_join(iv->threads[i], NULL);
-	while ((it = STAILQ_FIRST(&iv->finished)) != NULL) { /* nobody waits for them */
-		STAILQ_REMOVE_HEAD(&iv->finished, link);
-		if (it->tell == job_ends)
-			mem_free(it->ctx);
-		mem_free(it);
-	}
-	loop_async_free(iv->async);
-	pthread_mutex_destroy(&iv->lock);
-	pthread_cond_destroy(&iv->wake);
+	iv->ended = true;
+	work_queue_free(iv->queue);
 	mem_free(iv);
 }

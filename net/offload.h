@@ -3,9 +3,7 @@
 #ifndef PAXFS_NET_OFFLOAD_H
 #define PAXFS_NET_OFFLOAD_H
 
-#include <stdbool.h>
-
-#include "base/list.h"
+#include "base/work_item.h"
 
 struct counted;
 struct loop;
@@ -24,21 +22,19 @@ void net_lend(struct loop *l, struct counted *memory);
 #define OFFLOAD_BYTES_MIN (128u * 1024u) /* fewer are not worth two wake-ups */
 
 struct offload;
-TAILQ_HEAD(offload_jobs, offload_job);
 
 struct offload_job { /* begins as zeros; its owner sets the functions, and may use it many times */
 	void (*run)(struct offload_job *j);  /* on any thread; must not block */
 	void (*done)(struct offload_job *j); /* from the loop, never from inside a call below */
 	bool active; /* from offload_start() until just before `done`, or until offload_finish() */
 
-	struct offload_worker *worker; /* of its last run */
-	struct offload_jobs *list;     /* that holds an active job; NULL while it runs */
-	TAILQ_ENTRY(offload_job) link;
+	struct work_queue *worker; /* of its last run */
+	struct work_item item;
 };
 
 void offload_start(struct offload *o, struct offload_job *j); /* borrows @j while it is active */
 /* Waits until the active job has run, or runs it here if it has not begun. `done` is not called. */
-void offload_finish(struct offload *o, struct offload_job *j);
+void offload_finish(struct offload_job *j);
 void offload_free(struct offload *o); /* no job may be active; takes NULL */
 
 #endif

@@ -105,7 +105,7 @@ static void begin_close(struct stream *s)
 	CHECK(!s->closing);
 	s->closing = true;
 	if (s->job.active) /* the descriptor's number may soon be another file's */
-		offload_finish(s->hub->offload, &s->job);
+		offload_finish(&s->job);
 	hub_unqueue(s->hub, &s->item);
 	env_timer_cancel(loop_env(s->hub->loop), &s->retry);
 	uv_close(&s->uv.any, on_closed);
@@ -135,7 +135,7 @@ void stream_close(struct stream *s)
 		return;
 	has_no_gap = s->writing_end == s->writing.len && uv_is_writable(&s->uv.stream);
 	if (s->job.active) {
-		offload_finish(s->hub->offload, &s->job);
+		offload_finish(&s->job);
 		has_no_gap &= s->job_result == (ssize_t)(s->writing_end - s->writing_off);
 	}
 	while (has_no_gap && buf_queue_pop(&s->given, &next, NULL))

@@ -158,7 +158,7 @@ void tunnel_drain(struct tunnel *t)
 {
 	hub_unqueue(t->hub, &t->item);
 	if (t->job.active) {
-		offload_finish(t->hub->offload, &t->job);
+		offload_finish(&t->job);
 		(void)take_results(t);
 	}
 	flush(t, false);

@@ -5,22 +5,21 @@
 #include "base/env.h"
 #include "cell/cell_set.h"
 #include "kv/account.h"
-#include "kv/node/node_worker.h"
+#include "net/work_queue.h"
 
 #define KV_SALVAGE_FILE "salvage" /* the operator's consent to kv__cells_salvage() */
 
 struct kv_job;
 struct kv_node;
-struct kv_worker;
 struct wal_record;
 
 struct node_cells {
 	struct cell_device *device;
 	struct cell_store *store;	      /* NULL: the disk can have none */
 	STAILQ_HEAD(, unsynced_set) unsynced; /* in the order of the log */
-	struct kv_work_list held;	      /* jobs that wait for these, of all groups */
+	struct work_list held;		      /* jobs that wait for these, of all groups */
 	struct env_timer timer;		      /* ends that wait */
-	struct kv_worker *writer;	      /* of state transfers; NULL before the first */
+	struct work_queue *writer;	      /* of state transfers; NULL before the first */
 	uint64_t wanted_ns;		      /* when an entry or a chunk last asked for cells */
 	bool salvages;			      /* this start has found KV_SALVAGE_FILE */
 };

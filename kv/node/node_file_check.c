@@ -22,8 +22,8 @@ enum stage { STAGE_IDLE, STAGE_SMALL, STAGE_LOG, STAGE_HEALING };
 struct node_file_check {
 	struct kv_node *node;
 	struct env_timer timer;
-	struct kv_worker *worker; /* NULL before the first check */
-	struct kv_work work;
+	struct work_queue *worker; /* NULL before the first check */
+	struct work_item work;
 	enum stage stage;
 	bool is_wanted;	 /* by a request */
 	uint64_t due_ns; /* of the next check or step, or of the end of HEALING */
@@ -37,7 +37,7 @@ struct node_file_check {
 	struct datadir_mended found;
 };
 
-static void run_step(struct kv_work *w)
+static void run_step(struct work_item *w)
 {
 	struct node_file_check *f = container_of(w, struct node_file_check, work);
 	uint64_t budget = f->node->cfg.scrub_rate / STEPS_PER_S;
@@ -66,7 +66,7 @@ static void next_segment(struct node_file_check *f)
 		(void)kv__flush_soon(n);
 }
 
-static void step_done(struct kv_work *w)
+static void step_done(struct work_item *w)
 {
 	struct node_file_check *f = container_of(w, struct node_file_check, work);
 	struct kv_node *n = f->node;
@@ -124,18 +124,18 @@ static void on_timer(struct env_timer *t)
 	bool heals = wal_damage(n->wal).waiting > 0;
 
 	n->appended |= heals; /* each submit takes the healing one step further */
-	if (n->stopping || (f->worker && kv_worker_pending(f->worker) > 0))
+	if (n->stopping || (f->worker && work_queue_pending(f->worker) > 0))
 		return;
 	if (f->is_wanted || (f->stage == STAGE_IDLE && now >= f->due_ns))
 		begin(f, now);
 	if (f->stage == STAGE_HEALING && (!heals || now >= f->due_ns))
 		rest(f, now);
-	if (now >= f->due_ns && !f->worker && kv_worker_new(n->loop, "files", &f->worker) != 0)
+	if (now >= f->due_ns && !f->worker && work_queue_new(n->loop, "files", &f->worker) != 0)
 		f->due_ns = now + NS_PER_S;
 	if (now >= f->due_ns) {
 		CHECK(f->stage == STAGE_SMALL || f->stage == STAGE_LOG);
 		f->due_ns = now;
-		kv_worker_push(f->worker, &f->work);
+		work_queue_push(f->worker, &f->work);
 	} else if (heals || f->due_ns != UINT64_MAX) {
 		env_timer_set(n->env, t, heals ? u64_min(now + LOOK_NS, f->due_ns) : f->due_ns);
 	}
@@ -182,7 +182,7 @@ void kv__file_check_new(struct kv_node *n)
 
 	f->node = n;
 	f->timer.fire = on_timer;
-	f->work = (struct kv_work){.run = run_step, .done = step_done};
+	f->work = (struct work_item){.run = run_step, .done = step_done};
 	rest(f, env_mono_ns(n->env));
 	n->file_check = f;
 	kv__file_check_soon(n);
@@ -194,7 +194,7 @@ void kv__file_check_free(struct kv_node *n)
 
 	if (!f)
 		return;
-	kv_worker_free(f->worker);
+	work_queue_free(f->worker);
 	env_timer_cancel(n->env, &f->timer);
 	wal_check_end(n->wal, f->check);
 	mem_free(f);

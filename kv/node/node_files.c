@@ -7,7 +7,7 @@
 #define INSTALLED "installed" /* by group: the highest slot of a snapshot that was to be installed */
 
 struct file_job {
-	struct kv_work work;
+	struct work_item work;
 	struct kv_node *node;
 	const char *name;
 	struct buf bytes;
@@ -17,14 +17,14 @@ struct file_job {
 	struct msg m;
 };
 
-static void run(struct kv_work *w)
+static void run(struct work_item *w)
 {
 	struct file_job *job = container_of(w, struct file_job, work);
 
 	job->err = kv__dir_write(job->node, job->name, buf_slice(&job->bytes), &job->m);
 }
 
-static void finish(struct kv_work *w)
+static void finish(struct work_item *w)
 {
 	static struct logger_limit limit;
 	struct file_job *job = container_of(w, struct file_job, work);
@@ -45,7 +45,7 @@ void kv__file_write(struct kv_node *n, const char *name, struct slice bytes, kv_
 		.work = {.run = run, .done = finish}, .node = n, .name = name, .done = done, .ctx = ctx};
 	buf_add_slice(&job->bytes, bytes);
 	buf_must(&job->bytes);
-	kv_worker_push(n->back, &job->work);
+	work_queue_push(n->back, &job->work);
 }
 
 bool kv__file_has(const struct kv_node *n, struct dec *d, uint32_t group)

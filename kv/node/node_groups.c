@@ -213,14 +213,14 @@ int kv__groups_start(struct kv_node *n, struct msg *m)
 /* ---- births (README.md, "New groups") ---- */
 
 struct birth { /* of one group; the apply thread opens its state */
-	struct kv_work work;
+	struct work_item work;
 	struct node_group *group;
 	struct kv_roster_group listed;
 	int err;
 	struct msg m;
 };
 
-static void open_born(struct kv_work *w)
+static void open_born(struct work_item *w)
 {
 	struct birth *b = container_of(w, struct birth, work);
 
@@ -246,7 +246,7 @@ static void start_born(struct birth *b)
 	kv__tend_soon(n);
 }
 
-static void born(struct kv_work *w)
+static void born(struct work_item *w)
 {
 	struct birth *b = container_of(w, struct birth, work);
 	struct kv_node *n = b->group->node;
@@ -269,7 +269,7 @@ void kv__groups_grow(struct kv_node *n)
 	if (n->growing || n->stopping || n->closed || n->group_count >= n->membership.groups_saved)
 		return;
 	b = mem_must_alloc(sizeof(*b));
-	b->work = (struct kv_work){.run = open_born, .done = born};
+	b->work = (struct work_item){.run = open_born, .done = born};
 	b->group = group_new(n, n->group_count);
 	b->listed = n->roster.groups[n->group_count];
 	n->growing = true;

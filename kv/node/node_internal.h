@@ -102,7 +102,7 @@ struct kv_node {
 	struct wal_device *device;
 	struct wal *wal;
 	struct loop_async *wal_async;
-	struct kv_worker *back;
+	struct work_queue *back;
 	struct net_listener *listener;
 	char address[ADDRESS_SIZE_MAX];
 	struct node_conn *conns;

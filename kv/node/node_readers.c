@@ -15,12 +15,12 @@
 #define PROBES_MAX	  4096u
 #define PROBES_ON_TRIAL	  32u /* without a miss: the thread may only have waited for a processor */
 
-static void fill(struct kv_work *w)
+static void fill(struct work_item *w)
 {
 	kv_gaps_fill(container_of(w, struct kv_gaps, work));
 }
 
-static void filled(struct kv_work *w)
+static void filled(struct work_item *w)
 {
 	struct kv_gaps *x = container_of(w, struct kv_gaps, work);
 	struct node_group *g = kv_replica_user(x->owner);
@@ -40,16 +40,16 @@ static void filled(struct kv_work *w)
 }
 
 /* The first idle one, or the least busy. */
-static struct kv_worker *choose(struct kv_node *n, size_t count)
+static struct work_queue *choose(struct kv_node *n, size_t count)
 {
-	struct kv_worker *best = NULL;
+	struct work_queue *best = NULL;
 
-	for (size_t i = 0; i < count && (!best || kv_worker_pending(best) > 0); i++) {
-		struct kv_worker **w = &n->apply.readers[i];
+	for (size_t i = 0; i < count && (!best || work_queue_pending(best) > 0); i++) {
+		struct work_queue **w = &n->apply.readers[i];
 
-		if (!*w && kv_worker_new(n->loop, "reader", w) != 0)
+		if (!*w && work_queue_new(n->loop, "reader", w) != 0)
 			break;
-		if (!best || kv_worker_pending(*w) < kv_worker_pending(best))
+		if (!best || work_queue_pending(*w) < work_queue_pending(best))
 			best = *w;
 	}
 	return best ? best : n->back;
@@ -64,7 +64,7 @@ void kv__readers_take(struct kv_node *n, struct kv_job *job)
 		x->owner = job->owner;
 		x->work.run = fill;
 		x->work.done = filled;
-		kv_worker_push(choose(n, count), &x->work);
+		work_queue_push(choose(n, count), &x->work);
 	}
 }
 
@@ -90,7 +90,7 @@ void kv__readers_try(struct kv_node *n, struct kv_job *job, uint64_t now_ns)
 	earn_probes(n, PROBES_ON_TRIAL);
 }
 
-static void warm(struct kv_work *w)
+static void warm(struct work_item *w)
 {
 	struct kv_job *job = container_of(w, struct kv_job, work);
 	const struct node_group *g = kv_replica_user(job->owner);
@@ -99,7 +99,7 @@ static void warm(struct kv_work *w)
 	earn_probes(g->node, PROBES_MAX);
 }
 
-static void warmed(struct kv_work *w)
+static void warmed(struct work_item *w)
 {
 	struct kv_job *job = container_of(w, struct kv_job, work);
 
@@ -113,7 +113,7 @@ void kv__readers_warm(struct kv_node *n, struct kv_job *job)
 	if (n->closed)
 		kv_job_free(job);
 	else
-		kv_worker_push(choose(n, KV_READERS), &job->work);
+		work_queue_push(choose(n, KV_READERS), &job->work);
 }
 
 uint64_t kv__readers_stall_ns(struct kv_node *n, uint64_t now_ns)
@@ -121,14 +121,14 @@ uint64_t kv__readers_stall_ns(struct kv_node *n, uint64_t now_ns)
 	uint64_t longest = 0;
 
 	for (size_t i = 0; i < KV_READERS && n->apply.readers[i]; i++)
-		longest = u64_max(longest, kv_worker_stall_ns(n->apply.readers[i], now_ns));
+		longest = u64_max(longest, work_queue_stall_ns(n->apply.readers[i], now_ns));
 	return longest;
 }
 
 void kv__readers_stop(struct kv_node *n)
 {
 	for (size_t i = 0; i < KV_READERS; i++) {
-		kv_worker_free(n->apply.readers[i]);
+		work_queue_free(n->apply.readers[i]);
 		n->apply.readers[i] = NULL;
 	}
 }

@@ -65,9 +65,9 @@ static void close_all(struct kv_node *n)
 	env_timer_cancel(n->env, &n->clock.timer);
 	if (n->apply.worker)
 		kv__apply_stop(n);
-	kv_worker_free(n->apply.worker);
+	work_queue_free(n->apply.worker);
 	kv__readers_stop(n);
-	kv_worker_free(n->back);
+	work_queue_free(n->back);
 	n->apply.worker = n->back = NULL;
 	kv__flush_free(n);
 	kv__status_free(n);

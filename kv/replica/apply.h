@@ -6,12 +6,12 @@
 #define PAXFS_KV_APPLY_H
 
 #include "base/list.h"
+#include "base/work_item.h"
 #include "consensus/paxos.h"
 #include "kv/engine/engine.h"
 #include "kv/engine/engine_warm.h"
 #include "kv/layout.h"
 #include "kv/roster/roster.h"
-#include "kv/work.h"
 #include "txn/machine/tsm.h"
 
 enum kv_job_kind {
@@ -90,9 +90,9 @@ struct kv_job_install {
 };
 
 struct kv_job {
-	struct kv_work work; /* the driver's */
-	bool leave_open;     /* the driver's: see kv_apply_commit */
-	bool takes_gaps;     /* the driver's: it fills `gaps`, and calls kv_replica_filled */
+	struct work_item work; /* the driver's */
+	bool leave_open;       /* the driver's: see kv_apply_commit */
+	bool takes_gaps;       /* the driver's: it fills `gaps`, and calls kv_replica_filled */
 	enum kv_job_kind kind;
 	struct kv_apply *apply; /* borrowed */
 	void *owner;		/* the replica, for the driver */
@@ -126,7 +126,7 @@ struct kv_job {
 	bool unreadable; /* it has met damage that the state machine has not */
 	bool waiters; /* somebody waits for locks in this group */
 	STAILQ_HEAD(, kv_result) results;
-	struct kv_work_list gaps; /* of a read: struct kv_gaps */
+	struct work_list gaps; /* of a read: struct kv_gaps */
 	uint64_t applied;     /* the slot applied when the job was done */
 	uint64_t deadline_ns; /* next tick of the state machine */
 	uint64_t clock_ns;    /* the group's largest stamp; 0 after a fatal job */

@@ -54,9 +54,9 @@ void kv_gaps_free(struct kv_gaps *x)
 	mem_free(x);
 }
 
-struct kv_gaps *kv_gaps_take(struct kv_work_list *list)
+struct kv_gaps *kv_gaps_take(struct work_list *list)
 {
-	struct kv_work *w = STAILQ_FIRST(list);
+	struct work_item *w = STAILQ_FIRST(list);
 
 	if (!w)
 		return NULL;

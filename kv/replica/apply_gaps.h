@@ -3,13 +3,13 @@
 #ifndef PAXFS_KV_APPLY_GAPS_H
 #define PAXFS_KV_APPLY_GAPS_H
 
+#include "base/work_item.h"
 #include "kv/engine/engine.h"
-#include "kv/work.h"
 #include "txn/machine/tsm.h"
 
 struct kv_gaps {
-	struct kv_work work; /* first in kv_job.gaps, then the driver's */
-	void *owner;	     /* the replica, for the driver */
+	struct work_item work; /* first in kv_job.gaps, then the driver's */
+	void *owner;	       /* the replica, for the driver */
 	uint64_t token;
 	struct engine_fetch *fetch;
 	struct slice bytes, gaps; /* as in struct tsm_output; in `data` */
@@ -22,6 +22,6 @@ struct kv_gaps {
 struct kv_gaps *kv_gaps_new(struct engine_group *g, const struct tsm_output *o);
 void kv_gaps_fill(struct kv_gaps *x); /* any thread; sets `reply` or `err` */
 void kv_gaps_free(struct kv_gaps *x);
-struct kv_gaps *kv_gaps_take(struct kv_work_list *list); /* NULL: it is empty */
+struct kv_gaps *kv_gaps_take(struct work_list *list); /* NULL: it is empty */
 
 #endif

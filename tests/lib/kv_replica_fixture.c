@@ -246,7 +246,7 @@ void krf_start(struct krf *f, uint32_t id)
 
 static void drop_jobs(struct krf_member *m)
 {
-	struct kv_work *w;
+	struct work_item *w;
 
 	while ((w = STAILQ_FIRST(&m->jobs)) != NULL) {
 		STAILQ_REMOVE_HEAD(&m->jobs, link);
@@ -354,7 +354,7 @@ void krf_close(struct krf *f)
 bool krf_run_job(struct krf *f, uint32_t id)
 {
 	struct krf_member *m = &f->members[id];
-	struct kv_work *w = STAILQ_FIRST(&m->jobs);
+	struct work_item *w = STAILQ_FIRST(&m->jobs);
 	struct kv_time t = now(f);
 	struct kv_job *job;
 

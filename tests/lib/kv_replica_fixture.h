@@ -60,7 +60,7 @@ struct krf_member {
 	bool exhausted; /* takes no entries of others that add data */
 	bool brimful; /* takes no entries of others either */
 
-	STAILQ_HEAD(krf_jobs, kv_work) jobs;
+	STAILQ_HEAD(krf_jobs, work_item) jobs;
 	bool hold_jobs;
 	bool cut; /* off the network */
 	uint32_t snapshot_from;

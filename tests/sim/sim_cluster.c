@@ -428,7 +428,7 @@ void sim_cluster_start(const struct sim_cluster_config *cfg)
 
 static bool is_idle(const struct sim_node *n)
 {
-	return kv_worker_pending(n->kv->apply.worker) == 0 && n->kv->apply.here.count == 0 &&
+	return work_queue_pending(n->kv->apply.worker) == 0 && n->kv->apply.here.count == 0 &&
 	       n->kv->apply.later.count == 0 && n->kv->apply.open_bytes == 0 &&
 	       STAILQ_EMPTY(&n->kv->cells.held);
 }

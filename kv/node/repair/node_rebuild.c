@@ -390,11 +390,11 @@ static void await_turn(struct kv_node *n, bool ready)
 /* ---- afterwards ---- */
 
 struct removal {
-	struct kv_work work;
+	struct work_item work;
 	struct kv_node *node;
 };
 
-static void remove_aside(struct kv_work *w)
+static void remove_aside(struct work_item *w)
 {
 	struct kv_node *n = container_of(w, struct removal, work)->node;
 
@@ -403,7 +403,7 @@ static void remove_aside(struct kv_work *w)
 		cell_protect(n->cells.store, 0);
 }
 
-static void aside_removed(struct kv_work *w)
+static void aside_removed(struct work_item *w)
 {
 	log_info("removed the old engine");
 	mem_free(container_of(w, struct removal, work));
@@ -477,5 +477,5 @@ void kv__rebuild_tend(struct kv_node *n)
 	n->repair.has_aside = false;
 	r = mem_must_alloc(sizeof(*r));
 	*r = (struct removal){.work = {.run = remove_aside, .done = aside_removed}, .node = n};
-	kv_worker_push(n->back, &r->work);
+	work_queue_push(n->back, &r->work);
 }

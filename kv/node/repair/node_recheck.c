@@ -8,7 +8,7 @@
 #define AGAIN_NS (3600 * NS_PER_S)
 
 struct repair_check { /* one chunk at a time, on the background thread */
-	struct kv_work work;
+	struct work_item work;
 	struct node_group *group;
 	struct engine_snapshot *reader;
 	struct buf chunk;
@@ -16,7 +16,7 @@ struct repair_check { /* one chunk at a time, on the background thread */
 	int err;
 };
 
-static void read_chunk(struct kv_work *w)
+static void read_chunk(struct work_item *w)
 {
 	struct repair_check *c = container_of(w, struct repair_check, work);
 
@@ -28,7 +28,7 @@ static void read_chunk(struct kv_work *w)
 		c->err = engine_snapshot_next(c->reader, PAXOS_SNAPSHOT_CHUNK, &c->chunk);
 }
 
-static void chunk_read(struct kv_work *w)
+static void chunk_read(struct work_item *w)
 {
 	struct repair_check *c = container_of(w, struct repair_check, work);
 	struct node_group *g = c->group;
@@ -36,7 +36,7 @@ static void chunk_read(struct kv_work *w)
 
 	c->dropped |= g->node->closed || !kv__repair_stage(g) || kv_replica_refused(g->replica, NULL);
 	if (!c->dropped && !c->err && c->chunk.len > 0) {
-		kv_worker_push(g->node->back, w);
+		work_queue_push(g->node->back, w);
 		return;
 	}
 	if (!c->dropped && !c->err) {
@@ -63,5 +63,5 @@ void kv__recheck_tend(struct node_group *g, bool resumed)
 	x->check_ns = now + AGAIN_NS;
 	x->check = mem_must_alloc(sizeof(*x->check));
 	*x->check = (struct repair_check){.work = {.run = read_chunk, .done = chunk_read}, .group = g};
-	kv_worker_push(g->node->back, &x->check->work);
+	work_queue_push(g->node->back, &x->check->work);
 }

@@ -14,7 +14,7 @@
 #define TICK_NS		(250 * NS_PER_MS) /* while anything runs */
 
 struct scrub_check {
-	struct kv_work work;
+	struct work_item work;
 	struct scrub_check *next;
 	struct node_group *group;
 	struct engine_check *check;
@@ -110,7 +110,7 @@ static void send_beat(const struct scrub_check *c)
 							 .kind = KV_VOTE_BUSY});
 }
 
-static void run_step(struct kv_work *w)
+static void run_step(struct work_item *w)
 {
 	struct scrub_check *c = container_of(w, struct scrub_check, work);
 	struct kv_scrub_vote *v = &c->vote;
@@ -134,17 +134,17 @@ static void run_step(struct kv_work *w)
 }
 
 struct doubt_note {
-	struct kv_work work;
+	struct work_item work;
 	struct engine_group *engine;
 };
 
 /* If its flush fails, a later one takes the record along. */
-static void save_doubt(struct kv_work *w)
+static void save_doubt(struct work_item *w)
 {
 	(void)engine_save_doubt(container_of(w, struct doubt_note, work)->engine);
 }
 
-static void doubt_saved(struct kv_work *w)
+static void doubt_saved(struct work_item *w)
 {
 	mem_free(container_of(w, struct doubt_note, work));
 }
@@ -162,7 +162,7 @@ static void note_doubt(struct node_group *g)
 	kv__apply_push(g->node, &d->work);
 }
 
-static void step_done(struct kv_work *w)
+static void step_done(struct work_item *w)
 {
 	struct scrub_check *c = container_of(w, struct scrub_check, work);
 	struct kv_node *n = c->group->node;
@@ -210,7 +210,7 @@ static void tend_checks(struct kv_node *n, uint64_t now_ns)
 			if (!c->stale)
 				send_beat(c);
 	}
-	if (s->stepping || (!s->worker && kv_worker_new(n->loop, "scrub", &s->worker) != 0))
+	if (s->stepping || (!s->worker && work_queue_new(n->loop, "scrub", &s->worker) != 0))
 		return;
 	if (now_ns < s->step_ns) {
 		tend_at(n, s->step_ns);
@@ -222,7 +222,7 @@ static void tend_checks(struct kv_node *n, uint64_t now_ns)
 	c->read = 0;
 	s->stepping = true;
 	s->step_ns = now_ns;
-	kv_worker_push(s->worker, &c->work);
+	work_queue_push(s->worker, &c->work);
 }
 
 /* Any CHECK ends the group's earlier ones. Learners have no vote. */
@@ -238,7 +238,7 @@ static void queue_check(struct node_group *g, const struct kv_scrub_vote *tally,
 	if (!job->check || !s.member)
 		return;
 	c = *at = mem_must_alloc(sizeof(*c));
-	c->work = (struct kv_work){.run = run_step, .done = step_done};
+	c->work = (struct work_item){.run = run_step, .done = step_done};
 	c->group = g;
 	c->check = job->check;
 	job->check = NULL;
@@ -453,7 +453,7 @@ void kv__scrub_request(struct kv_node *n, const struct kv_caller *c, struct slic
 
 void kv__scrub_free(struct kv_node *n)
 {
-	kv_worker_free(n->scrub.worker);
+	work_queue_free(n->scrub.worker);
 	kv__tally_free(n);
 	env_timer_cancel(n->env, &n->scrub.timer);
 	drop_stale(n);

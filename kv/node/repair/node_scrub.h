@@ -19,7 +19,7 @@ struct node_scrub {
 	struct env_timer timer;
 	/* NULL before the first check. Not the thread that flushes: on a full disk, a flush waits for
 	 * the files that a check holds. */
-	struct kv_worker *worker;
+	struct work_queue *worker;
 	struct scrub_check *checks; /* a list, the oldest first; only that one reads */
 	bool stepping;		    /* the worker has it */
 	uint64_t step_ns;	    /* cfg.scrub_rate allows the next step then */

@@ -128,7 +128,7 @@ static void put_queues(struct kv_node *n, struct metrics *m)
 	metrics_put(m, METRIC_queue_length, "propose", NULL, commands);
 	metrics_put(m, METRIC_queue_length, "replicate", NULL, slots);
 	metrics_put(m, METRIC_queue_length, "apply", NULL,
-		    kv_worker_pending(n->apply.worker) + n->apply.here.count +
+		    work_queue_pending(n->apply.worker) + n->apply.here.count +
 			    n->apply.later.count);
 	metrics_put(m, METRIC_queue_length, "read", NULL, reads);
 	metrics_put(m, METRIC_queue_length, "lock", NULL, locks);

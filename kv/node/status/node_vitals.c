@@ -74,6 +74,6 @@ struct kv_stalls kv_node_stalls(struct kv_node *n)
 	wal_stats_get(n->wal, &wal);
 	return (struct kv_stalls){
 		wal.oldest_write_ns,
-		u64_max(kv_worker_stall_ns(n->apply.worker, now), kv__readers_stall_ns(n, now)),
-		kv_worker_stall_ns(n->back, now)};
+		u64_max(work_queue_stall_ns(n->apply.worker, now), kv__readers_stall_ns(n, now)),
+		work_queue_stall_ns(n->back, now)};
 }

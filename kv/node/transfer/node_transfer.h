@@ -6,7 +6,7 @@
 #include "base/limits.h"
 #include "base/list.h"
 #include "base/slice.h"
-#include "kv/work.h"
+#include "base/work_item.h"
 
 #define KV_SNAPSHOT_SOURCES_MAX 4u
 #define KV_SNAPSHOT_IDLE_NS	(30 * NS_PER_S)
@@ -42,7 +42,7 @@ struct group_transfer {
 	uint64_t whole_until_ns;      /* it takes no patch before: it could not use the last one */
 	uint64_t lacks_ns;	      /* when it last wanted a fetch; 0: that fetch has succeeded */
 	uint64_t retained;	      /* bytes of its log that the next cut leaves */
-	struct kv_work_list *held;    /* takes the group's jobs while a patch moves; else NULL */
+	struct work_list *held;	      /* takes the group's jobs while a patch moves; else NULL */
 	uint64_t snapshot_bytes;      /* of the last one that was sent whole */
 	uint64_t evicted;	      /* the last transfer that ended to free deleted data */
 	uint32_t silent;	      /* the source that the last fetch gave up; or 0 */

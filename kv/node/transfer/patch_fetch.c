@@ -50,9 +50,9 @@ static int move(struct snapshot_fetch *f)
 
 static int patch_finish(struct snapshot_fetch *f)
 {
-	struct kv_work_list held = STAILQ_HEAD_INITIALIZER(held);
+	struct work_list held = STAILQ_HEAD_INITIALIZER(held);
 	struct node_group *g = f->group;
-	struct kv_work *w;
+	struct work_item *w;
 	int err = kv__transfer_await_flush(f);
 
 	if (!err)

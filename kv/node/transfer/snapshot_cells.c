@@ -8,7 +8,7 @@
 #include "kv/node/node_internal.h"
 
 struct chunk_cells {
-	struct kv_work work;
+	struct work_item work;
 	struct kv_node *node;
 	struct kv_job *job;
 	void (*done)(struct kv_job *job); /* these two are the job's own */
@@ -18,7 +18,7 @@ struct chunk_cells {
 	uint32_t offsets[CELL_SET_MAX];
 };
 
-static void write_cells(struct kv_work *w)
+static void write_cells(struct work_item *w)
 {
 	static struct logger_limit limit;
 	struct chunk_cells *c = container_of(w, struct chunk_cells, work);
@@ -48,7 +48,7 @@ static void chunk_staged(struct kv_job *job)
 	job->done(job);
 }
 
-static void cells_written(struct kv_work *w)
+static void cells_written(struct work_item *w)
 {
 	struct chunk_cells *c = container_of(w, struct chunk_cells, work);
 
@@ -68,10 +68,10 @@ void kv__cells_stage(struct kv_node *n, struct kv_job *job)
 
 	c.count = engine_chunk_blocks(buf_slice(&job->bytes), c.offsets, CELL_SET_MAX);
 	if (c.count == 0 || !kv__cells_want(n) ||
-	    (!n->cells.writer && kv_worker_new(n->loop, "transfer", &n->cells.writer) != 0)) {
+	    (!n->cells.writer && work_queue_new(n->loop, "transfer", &n->cells.writer) != 0)) {
 		kv__node_schedule(n, job);
 		return;
 	}
 	kept = mem_must_dup(&c, sizeof(c));
-	kv_worker_push(n->cells.writer, &kept->work);
+	work_queue_push(n->cells.writer, &kept->work);
 }

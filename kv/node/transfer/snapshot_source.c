@@ -37,7 +37,7 @@ static int open_reader(struct snapshot_source *s)
 	return s->applied < s->patch.least ? ERR_STALE : 0;
 }
 
-static void read_chunk(struct kv_work *w)
+static void read_chunk(struct work_item *w)
 {
 	struct snapshot_source *s = container_of(w, struct snapshot_source, work);
 
@@ -85,7 +85,7 @@ static void note_damage(struct node_group *g)
 		kv_replica_damaged(g->replica, "found by a state transfer", &t);
 }
 
-static void chunk_read(struct kv_work *w)
+static void chunk_read(struct work_item *w)
 {
 	struct snapshot_source *s = container_of(w, struct snapshot_source, work);
 	struct kv_node *n = s->group->node;
@@ -131,7 +131,7 @@ static void read_next(struct snapshot_source *s, const struct kv_caller *c)
 	s->caller = *c;
 	s->work.run = read_chunk;
 	s->work.done = chunk_read;
-	kv_worker_push(s->group->node->back, &s->work);
+	work_queue_push(s->group->node->back, &s->work);
 }
 
 static struct snapshot_source *source_find(struct kv_node *n, uint64_t transfer)

@@ -17,7 +17,7 @@ struct transfer_rounds {     /* the successive transfers of one group to one nod
 
 struct snapshot_source {
 	TAILQ_ENTRY(snapshot_source) link;
-	struct kv_work work;
+	struct work_item work;
 	struct node_group *group;
 	uint32_t peer; /* the node it is for */
 	uint64_t transfer;

@@ -148,7 +148,7 @@ static void release_workers(void)
 	for (unsigned i = 0; i < OFFLOAD_THREADS; i++)
 		sem_post(&may_end);
 	for (unsigned i = 0; i < OFFLOAD_THREADS; i++)
-		offload_finish(hub_of(fix.loop)->offload, &blockers[i].job);
+		offload_finish(&blockers[i].job);
 }
 
 /* ---- tests ---- */

@@ -20,9 +20,9 @@ static bool barred_after_a_commit_of(uint64_t took_ns)
 
 	step_ns = took_ns;
 	CHECK_OK(loop_new(&n.loop, &m));
-	CHECK_OK(kv_worker_new(n.loop, "apply", &n.apply.worker));
+	CHECK_OK(work_queue_new(n.loop, "apply", &n.apply.worker));
 	kv__apply_commit(&n);
-	kv_worker_free(n.apply.worker);
+	work_queue_free(n.apply.worker);
 	loop_free(n.loop);
 	return n.apply.here_barred_ns > now_ns;
 }

@@ -53,7 +53,7 @@ WRAP(void, engine_tally_trust, UNUSED struct engine_group *g, uint64_t era)
 	copy.trusted = true;
 }
 
-WRAP(void, kv__apply_push, UNUSED struct kv_node *n, struct kv_work *w)
+WRAP(void, kv__apply_push, UNUSED struct kv_node *n, struct work_item *w)
 {
 	w->run(w);
 	w->done(w);

@@ -69,7 +69,7 @@ static void repair(uint32_t id)
 {
 	struct krf_member *m = &f.members[id];
 	uint64_t slot = krf_fetch_begin(&f, id, sound);
-	struct kv_work *w;
+	struct work_item *w;
 
 	CHECK_OK(kv_replica_may_repair(m->replica, slot));
 	STAILQ_FOREACH(w, &m->jobs, link)
@@ -138,7 +138,7 @@ static void a_replica_that_fails_in_an_entry_is_repaired(void)
 
 static void run_in_one_batch(uint32_t id)
 {
-	struct kv_work *w;
+	struct work_item *w;
 
 	STAILQ_FOREACH(w, &f.members[id].jobs, link)
 	container_of(w, struct kv_job, work)->leave_open = true;

@@ -47,7 +47,7 @@ LIBS_base := $(shell pkg-config --libs msgpack-c 2>/dev/null || pkg-config --lib
 LIBS_net := -luv -lssl
 LIBS_kv := -lrocksdb
 LIBS_mount := $(shell pkg-config --libs fuse3 2>/dev/null)
-LIBS_tools := -ljansson -lz
+LIBS_tools := -ljansson
 LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_kv) $(LIBS_net) -lcrypto $(LIBS_base) -lpthread -lm
 
 # Libraries in dependency order, lowest first: folder a/b becomes liba_b.a. DEPS_ says what a library may

@@ -11,7 +11,7 @@ packages=(
 	# build
 	gcc make pkg-config git
 	libfuse3-dev libuv1-dev libmsgpack-dev librocksdb-dev libssl-dev libbsd-dev uthash-dev
-	libjansson-dev libmicrohttpd-dev zlib1g-dev libarchive-dev
+	libjansson-dev libmicrohttpd-dev libarchive-dev
 	# run
 	fuse3
 )

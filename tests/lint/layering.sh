@@ -69,7 +69,6 @@ only_in=(
 	'^uv(\.h|/) ^(net|tests)/'
 	'^openssl/ ^(net|tests)/'
 	'^rocksdb/ ^(kv/engine/engine_rocks|tests/)'
-	'^zlib\.h ^tools/output/tarball\.c'
 	'^archive(_entry)?\.h ^tools/backup/(pax_writer|compression)\.c'
 	'^fuse ^(mount|tests)/'
 	'^msgpack ^(base/codec\.c|tests/)'

@@ -39,7 +39,7 @@ static int cannot(const char *verb, const char *what, int error, struct msg *m)
 	return msg_set(m, ERR_IO, "cannot %s %s: %s", verb, what, strerror(error));
 }
 
-static int write_all(int fd, const uint8_t *p, size_t len) /* 0 or an errno */
+int backup_write_all(int fd, const uint8_t *p, size_t len)
 {
 	while (len > 0) {
 		ssize_t n = write(fd, p, len);
@@ -110,7 +110,7 @@ static int copy_input(struct backup_file *f, bool accepted, struct msg *m)
 				: read(from.fd, chunk, BACKUP_CHUNK);
 		if (n < 0)
 			err = cannot("read", f->name, errno, m);
-		else if ((error = write_all(f->fd, chunk, (size_t)n)) != 0)
+		else if ((error = backup_write_all(f->fd, chunk, (size_t)n)) != 0)
 			err = cannot("copy the archive into $TMPDIR,", temporary_dir(), error, m);
 		else if (!accepted)
 			err = check_start(f, at + (size_t)n, &accepted, m);
@@ -290,7 +290,7 @@ static void *write_thread(void *arg)
 	if (o->compression && !compression__pack(o->compression, &o->writing))
 		o->error = ENOMEM;
 	else
-		o->error = write_all(o->fd, o->writing.data, o->writing.len);
+		o->error = backup_write_all(o->fd, o->writing.data, o->writing.len);
 	if (!o->error && o->last && fsync(o->fd) != 0 && errno != EINVAL && errno != EROFS)
 		o->error = errno;
 	(void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, NULL);

@@ -13,6 +13,7 @@
 int archive_input_open(const char *path, bool tolerant, struct backup_file *f, struct msg *m);
 void archive_input_close(struct backup_file *f);
 
+int backup_write_all(int fd, const uint8_t *p, size_t len); /* 0 or an errno */
 const char *archive_name_promises(const char *path); /* the compression that its end names, or NULL */
 
 /* A file gets its name only when it is complete and durable, and never replaces one. A thread writes,

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "fs/tree/fs_tree.h"
 #include "tools/backup/backup.h"
+#include "tools/backup/pax_writer.h"
 
 #define BACKUP_CHUNK	    (1024u * 1024u) /* of reads and writes of files */
 #define BACKUP_TAR_BLOCK    512u
@@ -93,16 +94,9 @@ void backup__reader_release(struct backup_reader *r);
 /* Unless *@err is set, sets the function pointer at @pointer, or *@err: ERR_UNSUPPORTED. */
 void pax__load(void *pointer, const char *name, int *err, struct msg *m);
 
-struct pax_writer;
-
-/* ERR_UNSUPPORTED without libarchive. All bytes go to @write at once; its errors are returned. */
-int pax__open(int (*write)(void *ctx, struct slice data, struct msg *m), void *ctx,
-	      struct pax_writer **out, struct msg *m);
 int pax__begin(struct pax_writer *p, const struct fs_tree_entry *e, struct msg *m);
 /* The pieces of the runs, in order; and at last no bytes at the file's size. */
 int pax__data(struct pax_writer *p, uint64_t offset, struct slice data, struct msg *m);
-int pax__finish(struct pax_writer *p, struct msg *m);
-void pax__free(struct pax_writer *p); /* writes nothing more; takes NULL */
 /* The offset of the manifest, or 0. Follows the headers, as a user's file may look like one. */
 uint64_t pax__find_manifest(const struct backup_file *f, struct backup_progress *p);
 

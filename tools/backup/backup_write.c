@@ -321,7 +321,7 @@ int backup_write(struct backup_job *j, struct msg *m)
 	int err = j->base ? load_base(&w, m) : 0;
 
 	if (!err)
-		err = pax__open(on_output, &w, &w.pax, m);
+		err = pax_open(on_output, &w, false, &w.pax, m);
 	if (!err) {
 		w.walk = fs_tree_walk_new(j->fs, j->top, wants, &w);
 		fs_tree_walk_tolerate(w.walk);
@@ -331,8 +331,8 @@ int backup_write(struct backup_job *j, struct msg *m)
 	if (!err)
 		err = put_manifest(&w, m);
 	if (!err)
-		err = pax__finish(w.pax, m);
-	pax__free(w.pax);
+		err = pax_finish(w.pax, m);
+	pax_free(w.pax);
 	mem_free(w.known);
 	buf_release(&w.known_runs);
 	buf_release(&w.records);

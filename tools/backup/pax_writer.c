@@ -30,7 +30,8 @@
 	X(entry_new) X(entry_clear) X(entry_free) X(entry_copy_pathname) X(entry_copy_hardlink) \
 	X(entry_copy_symlink) X(entry_set_mode) X(entry_set_uid) X(entry_set_gid) X(entry_set_rdev) \
 	X(entry_set_size) X(entry_set_mtime) X(entry_set_atime) X(entry_sparse_add_entry) \
-	X(entry_xattr_add_entry) X(entry_acl_add_entry) X(write_finish_entry)
+	X(entry_xattr_add_entry) X(entry_acl_add_entry) X(write_finish_entry) \
+	X(write_add_filter_gzip)
 /* clang-format on */
 
 #define POINTER(name) __typeof__(&archive_##name)(name);
@@ -91,7 +92,7 @@ static int result(struct pax_writer *p, bool ok, struct msg *m)
 	return ok ? 0 : msg_set(m, ERR_IO, "libarchive: %s", text ? text : "no reason given");
 }
 
-static int start(struct pax_writer *p, struct msg *m)
+static int start(struct pax_writer *p, bool gzip, struct msg *m)
 {
 	p->zeros = mmap(NULL, ZEROS_SIZE, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 	if (p->zeros == MAP_FAILED)
@@ -106,13 +107,14 @@ static int start(struct pax_writer *p, struct msg *m)
 	return result(p,
 		      p->write_set_format_pax(p->archive) == ARCHIVE_OK &&
 			      p->write_set_options(p->archive, "xattrheader=SCHILY") == ARCHIVE_OK &&
+			      (!gzip || p->write_add_filter_gzip(p->archive) == ARCHIVE_OK) &&
 			      p->write_set_bytes_per_block(p->archive, 0) == ARCHIVE_OK &&
 			      p->write_open(p->archive, p, NULL, on_write, NULL) == ARCHIVE_OK,
 		      m);
 }
 
-int pax__open(int (*write)(void *ctx, struct slice data, struct msg *m), void *ctx,
-	      struct pax_writer **out, struct msg *m)
+int pax_open(int (*write)(void *ctx, struct slice data, struct msg *m), void *ctx, bool gzip,
+	     struct pax_writer **out, struct msg *m)
 {
 	struct pax_writer *p = mem_must_alloc(sizeof(*p));
 	int err = load(p, m);
@@ -120,9 +122,9 @@ int pax__open(int (*write)(void *ctx, struct slice data, struct msg *m), void *c
 	p->write = write;
 	p->ctx = ctx;
 	if (!err)
-		err = start(p, m);
+		err = start(p, gzip, m);
 	if (err)
-		pax__free(p);
+		pax_free(p);
 	else
 		*out = p;
 	return err;
@@ -321,12 +323,27 @@ int pax__data(struct pax_writer *p, uint64_t offset, struct slice data, struct m
 	return result(p, ok && put(p, data.p, data.len), m);
 }
 
-int pax__finish(struct pax_writer *p, struct msg *m)
+void pax_add_file(struct pax_writer *p, const char *path, struct slice content)
+{
+	struct msg m;
+
+	p->entry_clear(p->entry);
+	p->entry_copy_pathname(p->entry, path);
+	p->entry_set_mode(p->entry, S_IFREG | 0600);
+	p->entry_set_size(p->entry, (la_int64_t)content.len);
+	p->entry_set_mtime(p->entry, time(NULL), 0);
+	if (p->write_header(p->archive, p->entry) == ARCHIVE_OK && put(p, content.p, content.len))
+		return;
+	p->err = result(p, false, &m);
+	p->m = m;
+}
+
+int pax_finish(struct pax_writer *p, struct msg *m)
 {
 	return result(p, p->write_close(p->archive) == ARCHIVE_OK, m);
 }
 
-void pax__free(struct pax_writer *p)
+void pax_free(struct pax_writer *p)
 {
 	if (!p)
 		return;

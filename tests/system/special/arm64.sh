@@ -9,7 +9,7 @@ ARCH=aarch64-linux-gnu
 OUT=$(realpath -m "${BUILD:-build}-arm64")
 ROOT=$OUT/root
 LIBRARIES=libfuse3-dev,libuv1-dev,libmsgpack-dev,librocksdb-dev,libssl-dev,libbsd-dev,uthash-dev
-LIBRARIES+=,libjansson-dev,libmicrohttpd-dev,zlib1g-dev,libarchive-dev,libcunit1-dev
+LIBRARIES+=,libjansson-dev,libmicrohttpd-dev,libarchive-dev,libcunit1-dev
 TESTS=("$OUT"/build/tests/unit/{base/base_crc32c,base/base_fiber,kv/engine/kv_engine_crc}_test)
 
 cannot() {

@@ -44,10 +44,10 @@ struct source { /* a node, while it is asked */
 
 static void add_file(struct bundle *b, const char *file, struct slice content)
 {
-	char name[TARBALL_NAME_SIZE];
+	char name[100];
 
 	snprintf(name, sizeof(name), "%s/%.48s", b->top, file);
-	tarball_add(&b->tar, name, content);
+	pax_add_file(b->tar, name, content);
 }
 
 /* Takes @json. */

@@ -3,14 +3,14 @@
 #define PAXFS_TOOLS_COMMANDS_BUNDLE_H
 
 #include "tools/ask/checkup.h"
+#include "tools/backup/pax_writer.h"
 #include "tools/cli/cli.h"
-#include "tools/output/tarball.h"
 
 struct bundle { /* the caller sets and owns all */
 	struct cli_session *session;
 	struct checkup checkup;
 	struct net_secret *salt; /* NULL: with names */
-	struct tarball tar;
+	struct pax_writer *tar;
 	char top[48];	 /* the one directory in the archive */
 	json_t *missing; /* an array; it gets [{node, address, part, why}] */
 };

@@ -1,10 +1,13 @@
 /* `paxfs bundle`: one archive for whoever is asked for help. */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "observe/recording/vitals.h"
+#include "tools/backup/archive_files.h"
 #include "tools/commands/monitor/bundle.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
@@ -38,21 +41,33 @@ static int tell(const struct bundle_args *a, const char *path)
 	return json_print(o, JSON_COMPACT);
 }
 
+static int put(void *fd, struct slice data, struct msg *m)
+{
+	int errnum = backup_write_all(*(int *)fd, data.p, data.len);
+
+	return errnum ? msg_set(m, ERR_IO, "%s", strerror(errnum)) : 0;
+}
+
 static int write_archive(struct bundle_args *a, const char *path)
 {
+	int err, fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	struct bundle *b = &a->bundle;
-	int errnum = tarball_create(&b->tar, path), err;
+	struct msg m = {""};
 
-	if (errnum)
-		return cli_error(CLI_FAILED, "cannot create %s: %s", path, strerror(errnum));
-	err = bundle_fill(b);
-	if (err)
-		b->tar.error = ECANCELED;
-	errnum = tarball_finish(&b->tar);
-	if (errnum)
-		return cli_error(CLI_FAILED, "cannot write %s: %s", path,
-				 err ? err_text(err) : strerror(errnum));
-	return tell(a, path);
+	if (fd < 0)
+		return cli_error(CLI_FAILED, "cannot create %s: %s", path, strerror(errno));
+	err = pax_open(put, &fd, true, &b->tar, &m);
+	if (!err)
+		err = bundle_fill(b);
+	if (!err)
+		err = pax_finish(b->tar, &m);
+	pax_free(b->tar);
+	if (close(fd) != 0 && !err)
+		err = msg_set(&m, ERR_IO, "%s", strerror(errno));
+	if (!err)
+		return tell(a, path);
+	(void)unlink(path);
+	return cli_error(CLI_FAILED, "cannot write %s: %s", path, *m.text ? m.text : err_text(err));
 }
 
 static int run(struct cli_session *s, void *ctx)

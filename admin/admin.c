@@ -16,12 +16,12 @@ struct kv_steer_route admin_route(const struct admin *a, const char *addresses)
 	return (struct kv_steer_route){a->transport, a->env, addresses, deadline_ns};
 }
 
-char *admin_addresses(const struct kv_roster *r)
+char *admin_addresses(const struct kv_roster *r, uint32_t except)
 {
 	char *list = mem_must_strdup("");
 
 	for (uint32_t i = 0; i < r->node_count; i++)
-		if (r->nodes[i].state != KV_NODE_GONE)
+		if (r->nodes[i].id != except && r->nodes[i].state != KV_NODE_GONE)
 			address_list_add(&list, r->nodes[i].address);
 	return list;
 }

@@ -75,7 +75,8 @@ int admin_change(struct admin *a, const char *addresses, const struct kv_access_
 void admin_confirm(struct admin *a, const struct kv_roster *r, bool confirmed[NODES_MAX]);
 
 struct kv_steer_route admin_route(const struct admin *a, const char *addresses);
-char *admin_addresses(const struct kv_roster *r); /* of all its nodes; the caller's */
+/* Of all its nodes but the node @except, which may be 0. The caller frees the list. */
+char *admin_addresses(const struct kv_roster *r, uint32_t except);
 struct kv_pass *admin_add_pass(struct kv_access *to, const struct kv_pass *p);
 bool admin_is_unreachable(int err);
 

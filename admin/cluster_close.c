@@ -189,7 +189,7 @@ static int check_nodes(struct cluster_close *c)
 
 	if (err)
 		return err;
-	now = admin_addresses(r);
+	now = admin_addresses(r, 0);
 	if (strcmp(now, c->addresses) != 0)
 		err = msg_set(c->msg, ERR_CONDITION, "the nodes have changed meanwhile: try again");
 	mem_free(now);
@@ -224,7 +224,7 @@ int cluster_close(struct admin *a, const struct kv_roster *r, struct cluster_clo
 	if (r->level < KV_LEVEL_ROSTER)
 		return msg_set(m, ERR_CONDITION, "a store at level %u cannot be closed: upgrade all "
 			       "nodes, then run `paxfs upgrade --finish`", r->level);
-	c->enrolment.addresses = c->addresses = admin_addresses(r);
+	c->enrolment.addresses = c->addresses = admin_addresses(r, 0);
 	c->enrolment.expected = c->expected;
 	err = c->hooks->prepare ? c->hooks->prepare(c) : 0;
 	if (!err)

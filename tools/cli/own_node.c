@@ -7,7 +7,6 @@
 #include "admin/admin.h"
 #include "base/address_list.h"
 #include "base/mem.h"
-#include "kv/node/datadir.h"
 #include "tools/cli/node_service.h"
 
 struct choice {
@@ -17,19 +16,15 @@ struct choice {
 	bool ambiguous; /* nodes of several stores fit */
 };
 
-static bool read_roster(char *dir, struct kv_roster *out)
+int own_node_read_roster(const struct datadir *d, struct kv_roster *out, struct msg *m)
 {
-	struct datadir d = {.path = dir, .fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
 	struct buf b = BUF_INIT;
-	bool found;
+	int err = datadir_read(d, "roster", &b, m);
 
-	if (d.fd < 0)
-		return false;
-	found = datadir_read(&d, "roster", &b, NULL) == 0 &&
-		kv_roster_decode(buf_slice(&b), out) == 0;
-	close(d.fd);
+	if (!err && (err = kv_roster_decode(buf_slice(&b), out)) != 0)
+		msg_set(m, err, "the membership record in %s is malformed", d->path);
 	buf_release(&b);
-	return found;
+	return err;
 }
 
 static bool is_revoked(const struct kv_roster *r, const struct keyring *k)
@@ -42,7 +37,7 @@ static bool is_revoked(const struct kv_roster *r, const struct keyring *k)
 
 static bool fits(const struct choice *c, const struct kv_roster *r, const char *dir)
 {
-	char *addresses = admin_addresses(r);
+	char *addresses = admin_addresses(r, 0);
 	struct keyring *k = NULL;
 	bool ok = (!c->wanted || address_list_overlaps(c->wanted, addresses)) &&
 		  keyring_open_node(dir, &k, NULL) == 0 && k->file.key && !is_revoked(r, k);
@@ -55,11 +50,12 @@ static bool fits(const struct choice *c, const struct kv_roster *r, const char *
 /* The newest membership wins: a node that the store has shut out may not have heard so. */
 static void consider(struct choice *c, char *dir)
 {
-	struct kv_roster r;
+	struct datadir d = {.path = dir, .fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
+	struct kv_roster r = {0};
 
-	if (!read_roster(dir, &r))
+	if (d.fd < 0)
 		return;
-	if (fits(c, &r, dir)) {
+	if (own_node_read_roster(&d, &r, NULL) == 0 && fits(c, &r, dir)) {
 		c->ambiguous |=
 			c->key_file && memcmp(r.cluster, c->roster.cluster, sizeof(r.cluster)) != 0;
 		if (r.version > c->roster.version) {
@@ -70,6 +66,7 @@ static void consider(struct choice *c, char *dir)
 		}
 	}
 	kv_roster_release(&r);
+	close(d.fd);
 }
 
 static void choose(struct choice *c)
@@ -99,7 +96,7 @@ static int take(struct cli_session *s, const struct choice *c, char **endpoints)
 
 	if (!c->wanted) {
 		mem_free(*endpoints);
-		*endpoints = admin_addresses(&c->roster);
+		*endpoints = admin_addresses(&c->roster, 0);
 		mem_free(s->endpoints);
 		s->endpoints = mem_must_strdup(*endpoints);
 		s->local = false;

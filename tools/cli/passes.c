@@ -88,7 +88,7 @@ void passes_tell_closed(const struct cli_session *s, const struct enrolment *e,
 
 void passes_endpoints(const struct kv_roster *r, char out[KV_ENDPOINTS_SIZE])
 {
-	char *all = admin_addresses(r);
+	char *all = admin_addresses(r, 0);
 	size_t len = strnlen(all, KV_ENDPOINTS_SIZE - 1);
 
 	while (len > 0 && all[len] && all[len] != ',')

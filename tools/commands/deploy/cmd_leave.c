@@ -7,6 +7,7 @@
 #include <sys/file.h>
 #include <unistd.h>
 
+#include "admin/admin.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "tools/ask/interrupt.h"
@@ -41,7 +42,7 @@ struct leave {
 static int forget(struct leave *l)
 {
 	struct steering *s = &l->steering;
-	char *peers = node_data_peers(&s->census->roster, l->data.id);
+	char *peers = admin_addresses(&s->census->roster, l->data.id);
 	struct cli_admin admin;
 	struct kv_steer_route route = admin_route(cli_admin_of(&admin, s->session), peers);
 	struct buf papers = BUF_INIT;

@@ -9,40 +9,28 @@
 #include <sys/fsuid.h>
 #include <unistd.h>
 
+#include "admin/admin.h"
 #include "base/address_list.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/node/datadir.h"
 #include "tools/cli/node_service.h"
-
-char *node_data_peers(const struct kv_roster *r, uint32_t id)
-{
-	char *list = mem_must_strdup("");
-
-	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++)
-		if (n->id != id && n->state != KV_NODE_GONE)
-			address_list_add(&list, n->address);
-	return list;
-}
+#include "tools/cli/own_node.h"
 
 int node_data_read(const char *dir, struct node_data *out, struct msg *m)
 {
 	struct kv_roster r = {0};
-	struct buf b = BUF_INIT;
 	struct datadir d;
 	int err = datadir_inspect(dir, &d, m);
 
 	if (!err)
-		err = datadir_read(&d, "roster", &b, m);
-	if (!err && (err = kv_roster_decode(buf_slice(&b), &r)) != 0)
-		msg_set(m, err, "the membership record in %s is malformed", dir);
+		err = own_node_read_roster(&d, &r, m);
 	if (!err)
 		*out = (struct node_data){.id = d.node,
 					  .replicas = kv_roster_count_places(&r, d.node),
 					  .key_file = datadir_path(&d, "key"),
-					  .peers = node_data_peers(&r, d.node)};
+					  .peers = admin_addresses(&r, d.node)};
 	kv_roster_release(&r);
-	buf_release(&b);
 	datadir_close(&d);
 	return err;
 }

@@ -20,7 +20,6 @@ struct node_data { /* as the node has last saved it */
 /* Returns an error of base/err.h. The node may run meanwhile. */
 int node_data_read(const char *dir, struct node_data *out, struct msg *m);
 void node_data_release(struct node_data *d);		       /* takes a zeroed one */
-char *node_data_peers(const struct kv_roster *r, uint32_t id); /* the caller's */
 /* If root has pinned a store at the address @known, adds @more to that pin. */
 void node_data_extend_pin(const char *known, const char *more);
 

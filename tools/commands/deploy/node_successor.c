@@ -10,6 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "admin/admin.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
@@ -106,7 +107,7 @@ static char *known_peers(const struct datadir *d, const char *join)
 	else if (!join && datadir_read(d, "cluster", &b, NULL) == 0 &&
 		 kv_layout_decode(buf_slice(&b), &birth) == 0)
 		kv_roster_of_birth(&r, &birth);
-	peers = r.node_count > 0 ? node_data_peers(&r, d->node) : mem_must_strdup(join ? join : "");
+	peers = r.node_count > 0 ? admin_addresses(&r, d->node) : mem_must_strdup(join ? join : "");
 	kv_roster_release(&r);
 	kv_layout_release(&birth);
 	buf_release(&b);

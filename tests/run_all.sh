@@ -39,7 +39,7 @@ build() {
 	fi
 	probe_machine # with the programs of those packages
 	[ "$size" = check ] || echo "Probed for ${NEEDS// /, }. This machine lacks: ${LACKS:-nothing}."
-	[ "$size" != full ] || targets+=("$BUILD/paxfs-scale" releases asan-build tsan-build)
+	[ "$size" != full ] || targets+=("$BUILD/paxfs-scale" releases asan-build tsan-build failpoints-build)
 	[ -e "$BUILD/libbase.a" ] || build_began=$SECONDS
 	part build "${make_part[@]}" "${targets[@]}"
 }
@@ -53,7 +53,6 @@ without_deadlines() {
 		lane_add sim mutants "${make_part[@]}" mutants-quick
 		lane_add sim models "${make_part[@]}" models
 		lane_add lint lint-clang "${make_part[@]}" lint-clang
-		lane_add lint failpoints-compile "${make_part[@]}" failpoints-compile
 		lane_add lint fuzz-regress "${make_part[@]}" fuzz-regress
 	else
 		lane_add sim sim "${make_part[@]}" sim-quick
@@ -88,6 +87,7 @@ on_mounts() {
 		lane_add system system tests/scratch_disk.sh env LANES="${LANES:-4}" "${make_part[@]}" test-system-quick
 	fi
 	lanes_run
+	[ "$size" != full ] || part failpoints tests/scratch_disk.sh "${make_part[@]}" failpoints-quick || true
 }
 
 mkdir -p "$BUILD"

@@ -17,6 +17,7 @@ PICK=${PICK:-0}
 QUICK="ack-before-sync log-recycled vote-without-locks reply-forgotten lock-no-recall watch-not-told"
 QUICK+=" grant-deposed-votes grant-while-queued grant-stale-model"
 QUICK+=" view-lost-update view-write-skew view-phantom close-unlock-own-file claim-write-overtakes"
+QUICK+=" crash-repeats-truncation csi-deletes-after-refusal tally-trusts-itself upgrade-drops-sync-error"
 QUICK_SEEDS=40
 seeds=1000000
 SIM_JOBS=${SIM_JOBS:-1}

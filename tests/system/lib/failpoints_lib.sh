@@ -2,12 +2,14 @@
 # Sourced after elastic_lib.sh: nodes of the failpoint build, which are started again when they have died.
 # The caller lists their ids in `alive`.
 alive=()
-FP=$(cd "$SOURCES" && realpath "${BUILD_FP:-${PROG%/tests/system/programs}-fp}")
-PAXFS=$FP/paxfs
+PAXFS=${PROG%/tests/*}/failpoints/paxfs
 export PAXFS_FAILPOINT_DIR=$T/fp
 mkdir -p "$T/fp" "$T/data"
 
-points() { "$FP/tests/system/programs/fp_list" | awk -F'\t' -v t="$1" '$3 == t {print $1}'; }
+points() { # points TRIGGER: its failpoints; with POINTS="...", only those named there
+	"$PROG/fp_list" | awk -F'\t' -v t="$1" -v p="${POINTS:-}" \
+		'$3 == t && (p == "" || index(" " p " ", " " $1 " ")) {print $1}'
+}
 deaths() { cat "$T"/fp/*.fired 2>/dev/null | grep -o "$1" | wc -l; }
 launch() { # launch N OPTION...
 	"$PAXFS" node --data "$T/data/n$1" --listen "$(at "$1")" --token-file "$T/token.$1" \

@@ -10,9 +10,7 @@ if [ -z "${PAXFS_NETNS:-}" ]; then
 fi
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
-FP=${BUILD_FP:-${PROG%/tests/system/programs}-fp}
-case $FP in /*) ;; *) FP=$(cd "$(dirname "$0")/../../.." && pwd)/$FP ;; esac
-PAXFS=$FP/paxfs
+PAXFS=${PROG%/tests/*}/failpoints/paxfs
 KILLS=${FAILOVER_KILLS:-5}
 SEED=${SEED:-$RANDOM}
 SLOW_SECONDS=3
@@ -63,7 +61,7 @@ ask() { # sets `answer`
 }
 load_start() {
 	local line
-	coproc LOAD { exec "$FP/tests/system/programs/fp_load" "$EP" calm 2>"$T/load.err"; }
+	coproc LOAD { exec "$PROG/fp_load" "$EP" calm 2>"$T/load.err"; }
 	read -r -t 30 line <&"${LOAD[0]}" && [ "$line" = ready ]
 }
 some_leader() { # of a data group picked afresh: sets `node`

@@ -5,12 +5,10 @@
 # SEED picks the few that a run takes (POINTS_MAX, 20); ALL=1 takes all; POINTS="name name" these.
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
-FP=${BUILD_FP:-${PROG%/tests/system/programs}-fp}
-case $FP in /*) ;; *) FP=$(cd "$(dirname "$0")/../../.." && pwd)/$FP ;; esac
 SRC=$(cd "$(dirname "$0")/../../.." && pwd)
 # shellcheck source=tests/folders.sh
 . "$SRC/tests/folders.sh"
-PAXFS=$FP/paxfs
+PAXFS=${PROG%/tests/*}/failpoints/paxfs
 SEED=${SEED:-$RANDOM}
 POINTS_MAX=${POINTS_MAX:-20}
 HIT_SECONDS=30
@@ -26,7 +24,7 @@ now_ms() { echo $(($(date +%s%N) / 1000000)); }
 # ---- the load: one process for all points ----
 
 load_start() {
-	coproc LOAD { exec "$FP/tests/system/programs/fp_load" "$(store_endpoints)" 2>"$T/load.err"; }
+	coproc LOAD { exec "$PROG/fp_load" "$(store_endpoints)" 2>"$T/load.err"; }
 	local line
 	read -r -t 30 line <&"${LOAD[0]}" || { cat "$T/load.err"; die "no load"; return 1; }
 	[ "$line" = ready ] || die "load: $line"
@@ -125,10 +123,16 @@ other_leader() { # a node other than $1, one that leads something if there is on
 # ---- one point ----
 
 arm() { # arm PID SPEC
-	rm -f "$PAXFS_FAILPOINT_DIR/$1.fired"
+	rm -f "$PAXFS_FAILPOINT_DIR"/*.fired
 	echo "$2" >"$PAXFS_FAILPOINT_DIR/$1"
 	kill -USR2 "$1"
 }
+slots() { # slots FIELD min|max: of group 1, over the nodes that answer
+	"$PAXFS" status -o json --endpoints "$(store_endpoints)" |
+		jq -e "[.nodes[].groups[]? | select(.group == 1).$1 | tonumber] | $2"
+}
+logs_begin_after() { [ "$(slots log_start min)" -gt $(($1 + 1)) ]; }
+outrun() { until_true 120 logs_begin_after "$(slots last max)"; } # a node that is down then needs a patch
 fire() { # fire TRIGGER NODE PID: once more what makes it happen
 	local n
 	case $1 in
@@ -155,34 +159,38 @@ fire() { # fire TRIGGER NODE PID: once more what makes it happen
 	source)
 		n=$(other_leader "$2")
 		kill_node "$n"
-		pass_seconds 5
+		outrun
 		restart_others "$2"
 		;;
 	esac
 }
-# The node under test may have died by now: it is not to be started yet.
-restart_others() {
-	local pid
-	pid=$(node_pid "$1")
-	gone "$pid" && return 0
-	timeout 3 "$PAXFS" local up --data "$T/data" >/dev/null || dead "$pid" # it waits for one that died
+# `up` would wait for a node that has died at its point. Any signal but KILL makes it stop the nodes that it started.
+up_until_hit() {
+	local up
+	"$PAXFS" local up --data "$T/data" >/dev/null &
+	up=$!
+	until gone $up || some_fired .; do pass_seconds 0.05; done
+	kill -KILL $up 2>/dev/null || true
+	wait $up || some_fired .
 }
-boots() { # boots NODE POINT SECONDS_DOWN: the node starts with the point armed; sets `pid`
+# The node under test may have died by now: it is not to be started yet.
+restart_others() { gone "$(node_pid "$1")" || up_until_hit; }
+boots() { # boots NODE POINT COMMAND...: the node is down during the command, and starts armed; sets `pid`
 	kill_node "$1"
-	pass_seconds "$3"
+	"${@:3}"
 	rm -f "$PAXFS_FAILPOINT_DIR"/*.fired
-	PAXFS_FAILPOINT=$2 timeout 3 "$PAXFS" local up --data "$T/data" >/dev/null 2>&1 || true
+	PAXFS_FAILPOINT=$2 up_until_hit
 	# `up` removes the pid file of a node that dies during its start.
 	pid=$(node_pid "$1" 2>/dev/null) || pid=$(basename "$PAXFS_FAILPOINT_DIR"/*.fired .fired)
 }
 # It depends on who is elected: the node that starts, and lacks what was chosen, or the other one.
 boots_until_hit() { # boots_until_hit NODE POINT: sets `pid`
 	for _ in $(seq 8); do
-		boots "$1" "$2" 1
+		boots "$1" "$2" pass_seconds 1
 		kill_node "$(other_leader "$1")" || true
 		until_true 3 fired "$pid" "$2" 2>/dev/null && return 0
 		restart_others "$1"
-		check
+		fired "$pid" "$2" && return 0
 		look_at_leaders
 	done
 }
@@ -201,6 +209,7 @@ hit_in_time() { # hit_in_time TRIGGER NODE PID
 dead() { # whoever is to take note of it may take its time
 	gone "$1" || grep -q '^State:.Z' "/proc/$1/status"
 }
+some_fired() { grep -qs "$1" "$PAXFS_FAILPOINT_DIR"/*.fired; }
 fired() { [ "$(cat "$PAXFS_FAILPOINT_DIR/$1.fired" 2>/dev/null)" = "$2" ]; }
 
 hit_point() { # hit_point POINT ROLE TRIGGER: prints a line of the table
@@ -208,9 +217,9 @@ hit_point() { # hit_point POINT ROLE TRIGGER: prints a line of the table
 	choose "$2" "$1"
 	armed=$(now_ms)
 	case $3 in
-	boot) boots "$node" "$1" 0.3 ;;
+	boot) boots "$node" "$1" pass_seconds 0.3 ;;
 	boot_elect) boots_until_hit "$node" "$1" ;;
-	behind) boots "$node" "$1" 5 ;;
+	behind) boots "$node" "$1" outrun ;;
 	*)
 		pid=$(node_pid "$node")
 		arm "$pid" "$1"
@@ -231,7 +240,12 @@ hit_point() { # hit_point POINT ROLE TRIGGER: prints a line of the table
 
 # ---- tests ----
 
-list() { "$FP/tests/system/programs/fp_list"; }
+new_store() { # the load of a failed case leaves locks behind
+	[ ! -e "$T/data" ] || "$PAXFS" local down --force --data "$T/data"
+	rm -rf "$T/data"
+	"$PAXFS" local up --data "$T/data" --nodes 3 --groups 3
+}
+list() { "$PROG/fp_list"; }
 
 # What is in the list is in the code, too (the reverse does not compile).
 test_list_and_code_agree() {
@@ -247,6 +261,9 @@ test_list_and_code_agree() {
 			}
 	done < <(list)
 	[ $missing -eq 0 ]
+	for name in ${POINTS:-}; do
+		list | cut -f1 | grep -x "$name" || die "POINTS names $name, which is no failpoint"
+	done
 	note "$(list | wc -l) failpoints, $(list | cut -f2 | tr -d '\n' | wc -c) with roles"
 }
 
@@ -264,7 +281,7 @@ chosen() { # lines NAME ROLE TRIGGER of those to be hit: roles of one point apar
 
 test_each_point_in_each_role() {
 	local failed_points=0 hit=0 point role trigger
-	"$PAXFS" local up --data "$T/data" --nodes 3 --groups 3
+	new_store
 	load_start
 	note "SEED=$SEED"
 	while read -r point role trigger <&8; do
@@ -285,8 +302,7 @@ test_each_point_in_each_role() {
 # The other actions: a failed write ends the process, a stopped one goes on, a damaged chunk is fetched again.
 test_other_actions() {
 	local node pid
-	[ -f "$T/data/local.json" ] || "$PAXFS" local up --data "$T/data" --nodes 3 --groups 3
-	restart_nodes
+	new_store
 	load_start
 	choose L log_before_write
 	pid=$(node_pid "$node")
@@ -301,7 +317,7 @@ test_other_actions() {
 	until_true 10 grep -q '^State:.*stopped' "/proc/$pid/status"
 	kill -CONT "$pid"
 	check
-	boots $((node % 3 + 1)) install_chunk:1:error 5
+	boots $((node % 3 + 1)) install_chunk:1:error outrun
 	until_true 20 fired "$pid" install_chunk
 	check
 	gone "$pid" && die "an error of a chunk ended the node"
@@ -311,7 +327,6 @@ test_other_actions() {
 serves() { # what was put is there
 	echo "$1" | "$PAXFS" put --endpoints "$2" "$1" && [ "$("$PAXFS" get --endpoints "$2" "$1")" = "$1" ]
 }
-some_fired() { cat "$PAXFS_FAILPOINT_DIR"/*.fired | grep -q "$1"; }
 # Nodes die while a cluster is made; `up` again makes it.
 test_making_a_cluster() {
 	local point t0 dir up

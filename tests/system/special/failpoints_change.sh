@@ -6,13 +6,18 @@
 # shellcheck source=tests/system/lib/failpoints_lib.sh
 . "$(dirname "$0")/../lib/failpoints_lib.sh"
 
+create() { # if a node takes seconds to return, the command leaves the upgrade to the user
+	store_create --groups 2 --timeout 60 2>"$T/said" && return
+	grep 'the store works, but needs .paxfs upgrade --finish.: node . is down' "$T/said" || die "$(<"$T/said")"
+	soon px upgrade --finish
+}
 test_upgrades() {
 	local point n alive=(1 2 3)
 	for point in $(points upgrade); do
 		EP=$(at 1),$(at 2),$(at 3)
 		export PAXFS_ENDPOINTS=$EP
 		for n in 1 2 3; do PAXFS_FAILPOINT=$point serve $n --id $n; done
-		reviving store_create --groups 2 --timeout 60
+		reviving create
 		reviving soon all_answer
 		reviving soon holds upgrade ".level == $NEWEST_LEVEL"
 		hit "$point"
@@ -25,6 +30,7 @@ test_upgrades() {
 # With each point, a new node takes the place of the oldest.
 test_moves() {
 	local point new=3 alive=(1 2 3)
+	clear_away
 	found 3 2
 	px balance --off
 	second_mount

@@ -17,7 +17,7 @@ pick() { # pick COUNT WORD...: so many lines of the input, the same ones for the
 }
 steps() { # steps WORD: another word picks other steps
 	if [ -n "${POINTS:-}${ALL:-}" ]; then
-		points shard | grep -xE "$(tr ' ' '|' <<<"${POINTS:-.*}")" || true
+		points shard
 	else
 		points shard | pick 3 "$1"
 	fi
@@ -32,6 +32,7 @@ leader() { px groups -o json | jq -e ".groups[$1].leader | select(. > 0)"; }
 unleash() { rm -f "$T"/fp/*.fired; }
 
 new_store() { # one of its shards takes 10 s to move
+	clear_away
 	found 3 2
 	px balance --off
 	faulty_mount

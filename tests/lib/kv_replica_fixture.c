@@ -65,6 +65,10 @@ static int admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes)
 		return m->exhausted ? ERR_NOSPACE : 0;
 	if (m->full || group == m->f->full_group)
 		return ERR_NOSPACE;
+	if (m->spent && need == KV_NEED_HISTORY)
+		return bytes <= m->writable ? 0 : ERR_NOSPACE;
+	if (m->spent)
+		return ERR_BUSY;
 	m->admitted += bytes;
 	return 0;
 }

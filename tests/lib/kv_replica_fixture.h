@@ -57,6 +57,8 @@ struct krf_member {
 	uint64_t batch, synced;
 	bool hold_log, busy, full, damaged; /* of the log */
 	uint64_t admitted; /* bytes */
+	uint64_t writable; /* bytes in the accounts, if `spent` */
+	bool spent; /* as a leader, it has used up its part of the accounts */
 	bool exhausted; /* takes no entries of others that add data */
 	bool brimful; /* takes no entries of others either */
 

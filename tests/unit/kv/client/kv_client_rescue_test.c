@@ -518,6 +518,30 @@ static void rule_18_a_call_to_a_vanished_group_ends(void)
 	kcf_run(&k, write_to_group_2);
 }
 
+/* A refusal tells no version, like the answer of a node from before the rescue. */
+static void refuse_access(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
+{
+	(void)c;
+	f->layout.version = 0;
+	fate->envelope = ERR_ACCESS;
+}
+
+static void read_without_access(struct kcf *f)
+{
+	uint64_t versions[2];
+
+	f->cfg.timeout_ns = 60 * NS_PER_S;
+	f->layout.version = KV_FIRST_VERSION(1);
+	kcf_client(f, false);
+	f->script = refuse_access;
+	CHECK_ERR(kcf_read(f, 1, 0, versions), ERR_ACCESS);
+}
+
+static void a_client_believes_a_refusal_after_a_rescue(void)
+{
+	kcf_run(&k, read_without_access);
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 static const struct check_test tests[] = {
 	T(rule_01_the_dead_must_be_silent),
@@ -544,6 +568,7 @@ static const struct check_test tests[] = {
 	T(all_survivors_take_the_highest_mark),
 	T(doubts_show_before_the_operator_confirms),
 	T(an_empty_group_needs_consent_and_a_sound_node),
+	T(a_client_believes_a_refusal_after_a_rescue),
 };
 
 CHECK_MAIN(tests)

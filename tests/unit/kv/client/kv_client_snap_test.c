@@ -21,6 +21,7 @@ static struct kv_transport transport;
 static struct group groups[GROUPS];
 static struct kv_snap_keeper keeper;
 static bool keeps, stopping, loses_answers;
+static uint64_t map_due_ns; /* no layout arrives earlier */
 static struct msg m;
 
 /* ---- the groups ---- */
@@ -60,6 +61,8 @@ static int call(struct kv_transport *t, const char *address, uint8_t type, const
 	struct kv_group_request q;
 	int err;
 
+	if (type == KV_MAP && k.now_ns < map_due_ns)
+		(void)fiber_sleep(map_due_ns - k.now_ns);
 	if (type == KV_MAP || type == KV_OPEN)
 		return k.transport.call(&k.transport, address, type, parts, count, deadline_ns, reply);
 	(void)t;
@@ -135,6 +138,7 @@ static void tell(void (*fn)(void))
 	kcf_open(&k);
 	transport.call = call;
 	keeper = (struct kv_snap_keeper){0};
+	map_due_ns = 0;
 	stopping = loses_answers = false;
 	for (uint32_t id = 0; id < GROUPS; id++)
 		group_open(id);
@@ -456,6 +460,22 @@ static void the_id_of_a_volume_returns_after_its_last_snapshot(void)
 	tell(volume_ids);
 }
 
+static void drop_after_a_birth(void)
+{
+	CHECK_OK(create("a"));
+	CHECK_OK(fiber_sleep(NS_PER_S));
+	k.client->layout.group_count--;
+	k.layout.version++;
+	map_due_ns = k.now_ns + NS_PER_S / 2;
+	CHECK_OK(kv_snap_drop(k.client, "a", &m));
+	CHECK_U64_EQ(pins_of(GROUPS - 1), 0);
+}
+
+static void a_drop_reaches_a_group_that_the_layout_lacks(void)
+{
+	tell(drop_after_a_birth);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(each_change_happens_once_although_answers_are_lost),
 	CHECK_TEST(weeks_begin_on_monday_and_months_on_the_first),
@@ -467,6 +487,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(the_schedule_takes_and_expires_only_its_own),
 	CHECK_TEST(a_failed_schedule_expires_nothing_and_tries_again),
 	CHECK_TEST(the_id_of_a_volume_returns_after_its_last_snapshot),
+	CHECK_TEST(drop_after_a_birth),
+	CHECK_TEST(a_drop_reaches_a_group_that_the_layout_lacks),
 };
 
 CHECK_MAIN(tests)

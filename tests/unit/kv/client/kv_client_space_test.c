@@ -211,6 +211,18 @@ static void only_the_first_refused_write_waits_for_deletes(void)
 	kcf_run(&k, full_story);
 }
 
+static void same_address_story(struct kcf *f)
+{
+	memcpy(f->layout.nodes[2].address, f->layout.nodes[0].address, ADDRESS_SIZE_MAX);
+	kcf_client(f, false);
+	check_space(1000, 100);
+}
+
+static void a_node_at_the_address_of_a_dead_one_counts_once(void)
+{
+	kcf_run(&k, same_address_story);
+}
+
 #define T(name) CHECK_TEST_WITH(setup, teardown, name)
 
 static const struct check_test tests[] = {
@@ -220,6 +232,7 @@ static const struct check_test tests[] = {
 	T(a_node_counts_by_its_share_of_the_places),
 	T(an_idle_client_counts_by_the_newest_layout),
 	T(only_the_first_refused_write_waits_for_deletes),
+	T(a_node_at_the_address_of_a_dead_one_counts_once),
 };
 
 CHECK_MAIN(tests)

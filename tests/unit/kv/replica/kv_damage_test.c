@@ -243,6 +243,19 @@ static void a_read_fails_only_after_the_peers_had_time(void)
 	}
 }
 
+static void no_read_fails_while_a_peer_offers_a_copy(void)
+{
+	uint64_t end_ns = f.now_ns + 10 * NS_PER_S;
+
+	damage_record(sound);
+	for (uint32_t id = 1; id <= 3; id++)
+		kv_replica_damaged(replica(id), "test", now());
+	while (f.now_ns < end_ns) {
+		kv_replica_copy_offered(replica(sound), f.now_ns);
+		CHECK_TRUE(read_anew() != ERR_CORRUPT);
+	}
+}
+
 #define T1(fn) CHECK_TEST_WITH(one, teardown, fn)
 #define T3(fn) CHECK_TEST_WITH(three, teardown, fn)
 
@@ -255,6 +268,7 @@ static const struct check_test tests[] = {
 	T3(a_repair_drops_entries_that_were_never_chosen),
 	T3(a_read_fails_only_after_the_peers_had_time),
 	T1(the_only_replica_serves_what_it_can_read),
+	T3(no_read_fails_while_a_peer_offers_a_copy),
 };
 
 CHECK_MAIN(tests)

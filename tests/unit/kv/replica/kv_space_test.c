@@ -229,6 +229,17 @@ static void a_canceled_swap_stops_a_replica_without_damage(void)
 	CHECK_INT_EQ(kv_replica_damage(m->replica, NULL), KV_SOUND);
 }
 
+static void a_prepare_waits_only_for_the_last_space(void)
+{
+	f.members[id].spent = true;
+	f.members[id].writable = 4ull * LARGE;
+	CHECK_INT_EQ(prepare(1, "a", LARGE), 1);
+	f.members[id].writable = 0;
+	CHECK_ERR(prepare(2, "b", LARGE), ERR_BUSY);
+	f.members[id].writable = UINT64_MAX;
+	CHECK_ERR(prepare(3, "c", LARGE), ERR_BUSY);
+}
+
 #define T(name) CHECK_TEST_WITH(setup, teardown, name)
 
 static const struct check_test tests[] = {
@@ -240,6 +251,7 @@ static const struct check_test tests[] = {
 	T(an_exhausted_follower_takes_deletes_but_no_data),
 	T(a_starved_follower_lets_the_other_one_lead),
 	T(a_canceled_swap_stops_a_replica_without_damage),
+	T(a_prepare_waits_only_for_the_last_space),
 };
 
 CHECK_MAIN(tests)

@@ -22,6 +22,7 @@ static struct {
 	enum kv_holding holds;
 } programs[NODES + 1];
 static uint32_t logged, marked, orders;
+static uint64_t pause_ns; /* after the last tick */
 static bool has_proposed_stop;
 static struct msg why;
 
@@ -94,7 +95,7 @@ static int run(const struct kv_steer *q)
 		for (uint32_t id = 1; id <= NODES; id++)
 			if (programs[id].speaks)
 				report(s, id, now);
-		(void)kv_steward_tick(s, now);
+		pause_ns = kv_steward_tick(s, now) - now;
 		err = q ? kv_steward_steer(s, q, now, &why) : ERR_BUSY;
 	}
 	kv_steward_free(s);
@@ -189,6 +190,17 @@ static void a_group_without_a_sound_majority_does_not_wait(void)
 	CHECK_TRUE(!change_waits_at(KV_LEVEL_SHARDS));
 }
 
+/* The order that raises the group needs recent reports. */
+static void a_group_that_lacks_the_level_is_polled_often(void)
+{
+	programs[1].mark = programs[2].mark = programs[3].mark = programs[4].mark = KV_LEVEL;
+	(void)run(NULL);
+	CHECK_TRUE(pause_ns < KV_POLL_NS / 4);
+	logged = KV_LEVEL;
+	(void)run(NULL);
+	CHECK_U64_EQ(pause_ns, KV_POLL_NS);
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, NULL, fn)
 static const struct check_test tests[] = {
 	T(nothing_happens_unasked),
@@ -197,6 +209,7 @@ static const struct check_test tests[] = {
 	T(an_older_node_holds_the_level_back),
 	T(a_silent_node_must_be_named_or_forgotten),
 	T(the_next_steward_goes_on_to_the_end),
+	T(a_group_that_lacks_the_level_is_polled_often),
 };
 
 CHECK_MAIN(tests)

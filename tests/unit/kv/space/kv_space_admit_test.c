@@ -139,10 +139,19 @@ static void the_audit_finds_wrong_verdicts(void)
 	}
 }
 
+static void a_waiting_command_wants_a_spent_account_renewed(void)
+{
+	begin(KV_NEED_NEW, (enum state[]){AMPLE, AMPLE, SPENT});
+	CHECK_ERR(space_admit(&ledger, &request), ERR_BUSY);
+	CHECK_U64_EQ(peers[1].lacked_ns, 0);
+	CHECK_U64_EQ(peers[2].lacked_ns, request.now_ns);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(accounts_give_verdicts),
 	CHECK_TEST(a_leader_asks_before_its_part_is_spent),
 	CHECK_TEST(a_full_log_delays_and_then_refuses),
 	CHECK_TEST(the_audit_finds_wrong_verdicts),
+	CHECK_TEST(a_waiting_command_wants_a_spent_account_renewed),
 };
 CHECK_MAIN(tests)

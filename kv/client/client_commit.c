@@ -1,4 +1,5 @@
 /* Commits of any size (txn_executor.commit; txn/machine/README.md, "Large commits"). */
+#include "base/cover.h"
 #include "base/err.h"
 #include "base/intent.h"
 #include "base/mem.h"
@@ -385,6 +386,7 @@ static int yield_to_others(struct kv_client *c, uint64_t *yield_ns, uint64_t dea
 {
 	uint64_t pause_ns = *yield_ns;
 
+	COVER(blocked_commit_yields);
 	*yield_ns = u64_min(2 * pause_ns, YIELD_NS_MAX);
 	return kv__pause(c, &pause_ns, deadline_ns);
 }
@@ -413,8 +415,10 @@ static int commit_in_pieces(struct kv_client *c, const struct txn_large *l, stru
 		else
 			break;
 	}
-	if (err == ERR_NOSPACE)
+	if (err == ERR_NOSPACE) {
+		COVER_IF(refused_commit_renews_wait, env_mono_ns(c->cfg.env) < c->full_until_ns);
 		c->full_until_ns = 0; /* its pieces are being freed */
+	}
 	if (err == ERR_SESSION)
 		kv__session_refused(c, id.client);
 	if (c->session_lost)

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/cover.h"
 #include "kv/client/snap_internal.h"
 
 #define HOLD_MS	       250u /* doubles with each failed attempt, for slow disks */
@@ -123,6 +124,7 @@ static void collect_garbage(struct round *r)
 		r->survey_err = kv__snap_check_births(&r->survey, now_ns(r) + SNAP_CALL_NS);
 		if (r->survey_err ? r->survey_err != ERR_ABORTED : !may_be_adopted(r))
 			return;
+		COVER_IF(pins_surveyed_for_vacant_group, !r->survey_err);
 		kv__snap_survey_release(&r->survey);
 	}
 }

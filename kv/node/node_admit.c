@@ -1,4 +1,5 @@
 /* Keeps the members' accounts fresh, and asks kv/space/ for its verdict on each command. */
+#include "base/cover.h"
 #include "base/err.h"
 #include "base/u64.h"
 #include "kv/node/node_internal.h"
@@ -168,7 +169,10 @@ int kv__admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes)
 		return 0;
 	if (need == KV_NEED_SENT && kv__has_left(n->list[group])) {
 		n->list[group]->space.left_ns = env_mono_ns(n->env);
-		return space_is_ample(&n->space, kv__space_look(n, KV_SPACE_OLD_NS)) ? 0 : ERR_NOSPACE;
+		if (space_is_ample(&n->space, kv__space_look(n, KV_SPACE_OLD_NS)))
+			return 0;
+		COVER_IF(former_member_keeps_its_margin, space_takes(&n->space, bytes, false));
+		return ERR_NOSPACE;
 	}
 	if (need == KV_NEED_SENT)
 		return takes(n, bytes, false) || takes(n, bytes, is_needed(n, group)) ? 0
@@ -179,6 +183,8 @@ int kv__admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes)
 	for (ids = members_of(n, group); r.count < ids.count; r.count++)
 		r.members[r.count] = credit_of(n, ids.ids[r.count]);
 	r.leads = kv_replica_serving(n->list[group]->replica);
+	COVER_IF(unlisted_members_admit,
+		 r.leads && logs && !kv_members_same(&ids, &n->roster.groups[group].members));
 	err = space_admit(&n->space, &r);
 	if (!err && logs) {
 		bool has_space = wal_has_room(n->wal, space_cost_of(&n->space, &r).logged);

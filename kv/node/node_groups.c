@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/cover.h"
 #include "base/err.h"
 #include "base/failpoint.h"
 #include "base/logger.h"
@@ -81,6 +82,7 @@ void kv__groups_share(struct kv_node *n)
 			s.retain_bytes = n->transfer.log_pool / held;
 		else /* a log that retains more may free no segment */
 			s.retain_bytes = u64_min(s.retain_bytes, n->cfg.log_bytes / 8 * 3 / held);
+		COVER_IF(fixed_retention_bounded, s.retain_bytes < n->cfg.retain_bytes);
 		s.retain_bytes += n->list[i]->move_bytes;
 		if (n->groups[i] && n->cfg.leases)
 			s.grants_max = n->cfg.grants_max / held;

@@ -33,7 +33,7 @@ $(BUILD)/paxfs-sim: $(SIM_OBJ) $(SIM_LIBS)
 	$(Q)$(CC) $(LDFLAGS) $(foreach w,$(SIM_WRAP),-Wl,--wrap=$(w)) -o $@ $(SIM_OBJ) \
 		-Wl,--start-group $(SIM_LIBS) -Wl,--end-group -lssl -lcrypto -lpthread $(LIBS_base) -lm
 
-.PHONY: sim sim-long sim-quick sim-test sim-fresh hunt
+.PHONY: sim sim-long sim-quick sim-test sim-fresh sim-reseed hunt
 SEED ?=
 SEEDS ?=
 LOAD ?=
@@ -56,6 +56,9 @@ sim-quick: $(BUILD)/paxfs-sim ## The simulator's part of `make test`: 32 fixed s
 
 sim-test: $(BUILD)/paxfs-sim ## The simulator's part of `make test-full`: known seeds, and fixed ones
 	@BUILD=$(BUILD) JOBS=$(JOBS) tests/sim/test.sh
+
+sim-reseed: $(BUILD)/paxfs-sim ## Find a seed that reaches the coverage mark MARK=name, and write it into seeds.txt
+	@BUILD=$(BUILD) JOBS=$(JOBS) tests/sim/seeds.sh --find $(MARK)
 
 hunt: ## Look for bugs with fresh seeds, fuzzers, mutants, faults (as root; PARTS="sim fuzz ..." some)
 	@BUILD=$(BUILD) JOBS=$(JOBS) MAKE="$(MAKE)" tests/hunt.sh

@@ -3,9 +3,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/check.h"
+#include "base/cover.h"
 #include "kv/roster/roster.h"
 
-#define NEVER UINT64_MAX
+#define NEVER	  UINT64_MAX
+#define MARKS_MAX 256u
 
 /* The kinds that SIM_FAULTS lacks, and how a result `r` shows them. */
 #define KINDS(X)                                                                                   \
@@ -85,6 +88,31 @@ static const uint64_t due_from[SIM_FAULT_COUNT] = {
 static struct {
 	uint64_t all, kinds[KIND_COUNT], faults[SIM_FAULT_COUNT];
 } seeds;
+
+static struct {
+	bool shown;
+	uint64_t seed;
+	const char *reached[MARKS_MAX];
+	unsigned count;
+} marks;
+
+void sim_coverage_show_marks(uint64_t seed)
+{
+	marks.shown = true;
+	marks.seed = seed;
+}
+
+void cover_reached(const char *name)
+{
+	if (!marks.shown)
+		return;
+	for (unsigned i = 0; i < marks.count; i++)
+		if (marks.reached[i] == name)
+			return;
+	CHECK(marks.count < MARKS_MAX);
+	marks.reached[marks.count++] = name;
+	printf("seed %" PRIu64 " reaches %s\n", marks.seed, name);
+}
 
 void sim_coverage_add(const struct sim_result *r)
 {

@@ -31,7 +31,7 @@ struct options {
 	double hours; /* of real time; 0: count decides */
 	unsigned jobs;
 	unsigned limit_s; /* of processor time for one seed */
-	bool quiet, twice, first_only, all_steps, all_kinds;
+	bool quiet, twice, first_only, all_steps, all_kinds, marks;
 	struct msg replay; /* the options that shape a run, except the generation */
 	struct sim_swarm_options swarm;
 };
@@ -76,6 +76,7 @@ static void usage(FILE *f)
 	      "  -j, --jobs N       processes at a time (default 1)\n"
 	      "      --first        stops at the first failure\n"
 	      "  -t, --trace        prints every event to stderr\n"
+	      "      --marks        prints the coverage marks that each seed reaches\n"
 	      "      --twice        runs each seed twice, and compares\n"
 	      "      --calm         no faults, a light load: for measuring speed\n"
 	      "      --load KIND    kv, fs, both, views, close, fsync, volumes, guarded\n"
@@ -211,6 +212,7 @@ enum {
 	FRESH = 256,
 	HOURS,
 	TWICE,
+	MARKS,
 	CALM,
 	SECONDS,
 	LIMIT,
@@ -237,6 +239,7 @@ static const struct option longs[] = {{"seed", required_argument, NULL, 's'},
 				      {"jobs", required_argument, NULL, 'j'},
 				      {"trace", no_argument, NULL, 't'},
 				      {"twice", no_argument, NULL, TWICE},
+				      {"marks", no_argument, NULL, MARKS},
 				      {"calm", no_argument, NULL, CALM},
 				      {"seconds", required_argument, NULL, SECONDS},
 				      {"limit", required_argument, NULL, LIMIT},
@@ -342,6 +345,9 @@ static void parse(int argc, char **argv, struct options *o)
 		case ALL_STEPS:
 			o->all_steps = true;
 			break;
+		case MARKS:
+			o->marks = true;
+			break;
 		case TWICE:
 			o->twice = true;
 			break;
@@ -381,6 +387,8 @@ static void run_child(const struct options *o, uint64_t seed, int fd)
 	setitimer(ITIMER_PROF, &limit, NULL);
 	alarm(o->limit_s * STARVED);
 	heap_keep_free();
+	if (o->marks)
+		sim_coverage_show_marks(seed);
 	sim_swarm_run(seed, &o->swarm, &r);
 	if (write(fd, &r, sizeof(r)) != (ssize_t)sizeof(r))
 		_Exit(1);

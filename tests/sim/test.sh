@@ -1,5 +1,5 @@
 #!/bin/bash
-# The simulator in `make test-full`: seeds that once showed something (seeds.txt), two runs of the same seeds that
+# The simulator in `make test-full`: the regression seeds (seeds.sh), two runs of the same seeds that
 # must be the same, FIXED seeds with all features mixed, and some for rare mixes and for attacks. No
 # fresh ones: those are `make sim-fresh`. With --quick (`make test`), a few short seeds.
 # Ends in `N passed, N failed`.
@@ -54,8 +54,21 @@ a_batch_fails_for_missing_kinds() {
 	echo "FAILED: --all-kinds misjudges a calm seed"
 }
 
+# shellcheck disable=SC2317 # count calls it
+a_seed_fails_without_its_mark() {
+	local list=$BUILD/blind-seeds.txt calm='1 --generation 1 --calm --seconds 1' out
+
+	printf '%s\n' "$calm" "blocked_commit_yields $calm" >"$list"
+	! out=$(LIST=$list tests/sim/seeds.sh) && [[ $out == *'1 is no coverage mark'*'needs one seed'* ]] &&
+		! out=$(LIST=$list tests/sim/seeds.sh blocked_commit_yields) && [[ $out == *'seed 1 misses'* ]] &&
+		echo "1 passed, 0 failed" && return
+	echo "FAILED: seeds.sh accepts a seed that proves nothing"
+}
+
 count a_batch_fails_for_missing_kinds
+count a_seed_fails_without_its_mark
 if [ "${1:-}" = --quick ]; then
+	count tests/sim/seeds.sh --check
 	run --seeds 20 --seconds 8 --jobs "$JOBS"
 	batch 4 --load leases --seconds 8
 	batch 4 --load kv --seconds 8
@@ -63,14 +76,8 @@ if [ "${1:-}" = --quick ]; then
 	finish
 fi
 
-echo "seeds that once showed something"
-while read -ra seed; do
-	if [ "${seed[1]:-}" = --generation ]; then
-		run --seed "${seed[@]}"
-	else
-		count echo "FAILED: seeds.txt: --generation must follow ${seed[0]}"
-	fi
-done < <(grep -v '^#' tests/sim/seeds.txt | grep .)
+echo "regression seeds"
+count tests/sim/seeds.sh
 echo "the same seed, the same run"
 run --from 1 --seeds 5 --seconds 4 --twice
 echo "fixed seeds"

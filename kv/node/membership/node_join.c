@@ -12,6 +12,7 @@
  * - An enrolled node that is refused has missed the close, and fetches the roster with its key. */
 #include <stdio.h>
 
+#include "base/cover.h"
 #include "base/err.h"
 #include "base/failpoint.h"
 #include "base/logger.h"
@@ -183,6 +184,8 @@ static void meet(struct join *j, const char *address, struct slice bytes)
 			"directory", address, j->node->dir.path);
 		complain(j, &m);
 	} else if (r.group_count > 0 && p && !is_found(p)) {
+		COVER_IF(peer_found_despite_blank_node,
+			 p->up && strcmp(net_peer_address(p->net), address) != 0);
 		kv__peer_move(p, address);
 	}
 	kv_report_release(&r);

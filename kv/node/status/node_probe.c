@@ -6,6 +6,7 @@
  * The offset assumes that both ways take equally long (Cristian, 1989). */
 #include <stdio.h>
 
+#include "base/cover.h"
 #include "base/err.h"
 #include "base/version.h"
 #include "kv/node/node_internal.h"
@@ -26,6 +27,7 @@ void kv__probe_ask(struct node_peer *p)
 	    net_send(c, KV_OBSERVE, 0, NET_ID_NO_CALL, &word, 1) != 0)
 		return;
 	p->probe.repeated_ns = now;
+	COVER_IF(lost_probe_repeated, p->probe.sent_ns);
 	if (p->probe.sent_ns)
 		return;
 	p->probe.sent_ns = now;

@@ -1,4 +1,5 @@
 /* How fast writers may go beside a transfer, and how fast a learner copies (README.md, "Pace"). */
+#include "base/cover.h"
 #include "base/u64.h"
 #include "kv/engine/engine_tally.h"
 #include "kv/node/membership/node_estimate.h"
@@ -114,8 +115,10 @@ size_t kv__source_slows(struct node_group *g)
 		uint64_t slot = g->transfer.asked[i].slot;
 
 		if (now < g->transfer.asked[i].until_ns && !kv__source_can_patch(g, slot - 1) &&
-		    kv_replica_bytes_from(g->replica, slot) > g->retain_bytes / 2)
+		    kv_replica_bytes_from(g->replica, slot) > g->retain_bytes / 2) {
+			COVER_IF(lagging_learner_slows_writers, !slowed);
 			return LARGE_BYTES;
+		}
 	}
 	return slowed;
 }

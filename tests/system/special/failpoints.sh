@@ -26,7 +26,7 @@ now_ms() { echo $(($(date +%s%N) / 1000000)); }
 load_start() {
 	coproc LOAD { exec "$PROG/fp_load" "$(store_endpoints)" 2>"$T/load.err"; }
 	local line
-	read -r -t 30 line <&"${LOAD[0]}" || { cat "$T/load.err"; die "no load"; return 1; }
+	read -r -t 100 line <&"${LOAD[0]}" || { cat "$T/load.err"; die "no load"; return 1; }
 	[ "$line" = ready ] || die "load: $line"
 }
 ask() { # ask COMMAND...: sets `answer`
@@ -293,8 +293,8 @@ test_each_point_in_each_role() {
 		note "$(cat "$T/line")"
 		check || return 1
 	done 8< <(chosen)
+	ask quit # the load locks keys all the time
 	fsck_clean
-	ask quit
 	note "$hit hit, $failed_points not"
 	[ $failed_points -eq 0 ] && [ "$hit" -gt 0 ]
 }

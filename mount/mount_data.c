@@ -6,9 +6,12 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/u64.h"
 #include "mount/mount_calls.h"
 #include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
+
+#define WINDOW_GROWTH 8u /* of the part of a hole that SEEK_DATA writes back at a time */
 
 /* False: a mode that there is not here (COLLAPSE_RANGE, INSERT_RANGE, ...). */
 static bool falloc_mode(int mode, unsigned *out)
@@ -71,6 +74,73 @@ void mount__fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t offset, of
 	mount__reply_err(req, err);
 }
 
+/* The kernel holds the inode's lock during LSEEK, and the close of mount__pages_write_back may need
+ * that lock. So this drops the pages, which writes dirty ones back, in a transaction each. */
+static int write_back_hole(struct mount_pages *p, uint64_t from, uint64_t to)
+{
+	if (from >= p->inode->size_max)
+		return 0;
+	mount__refresh_mark(p, (struct mount_range){from, to});
+	return mount__pages_refresh(p->mount, p->inode->ino);
+}
+
+static int seek_data(struct mount_pages *p, uint64_t offset, uint64_t *at)
+{
+	uint64_t seen = p->changed, clean = offset;
+	int found = fs_seek(p->fs, p->ino, offset, false, at);
+
+	for (uint64_t window = BLOCK_SIZE; !found || found == ERR_NO_DATA; window *= WINDOW_GROWTH) {
+		uint64_t end = found ? p->inode->size_max : *at;
+		int err;
+
+		if (clean >= end)
+			break;
+		end = u64_min(end, clean + window);
+		err = write_back_hole(p, clean, end);
+		if (err)
+			return err;
+		clean = end;
+		if (p->changed != seen) {
+			seen = p->changed;
+			found = fs_seek(p->fs, p->ino, offset, false, at);
+		}
+	}
+	return found;
+}
+
+/* Passes over dirty pages in growing steps. A hole that it misses counts as data, as POSIX allows. */
+static int seek_hole(struct mount_pages *p, uint64_t offset, uint64_t *at)
+{
+	for (uint64_t step = BLOCK_SIZE;; step *= 2) {
+		uint64_t seen = p->changed;
+		struct fs_attr a;
+		int err = fs_seek(p->fs, p->ino, offset, true, at);
+
+		if (!err)
+			err = write_back_hole(p, *at, *at + BLOCK_SIZE);
+		if (err || p->changed == seen)
+			return err;
+		err = fs_getattr(p->fs, p->ino, &a);
+		if (err)
+			return err;
+		offset = *at + step;
+		if (offset >= a.size) {
+			*at = a.size;
+			return 0;
+		}
+	}
+}
+
+/* A hole in the store is none if a mapping has changed one of its pages. */
+static int seek_with_pages(struct fs *fs, fs_ino ino, uint64_t offset, bool hole, uint64_t *at)
+{
+	struct mount_pages *p = mount__pages_here(ino);
+
+	if (!mount__pages_may_be_dirty(p))
+		return fs_seek(fs, ino, offset, hole, at);
+	return hole ? seek_hole(p, offset, at) : seek_data(p, offset, at);
+}
+
 void mount__lseek(fuse_req_t req, fuse_ino_t ino, off_t offset, int whence, struct fuse_file_info *fi)
 {
 	struct fs *fs = mount__fs_of(req);
@@ -83,7 +153,7 @@ void mount__lseek(fuse_req_t req, fuse_ino_t ino, off_t offset, int whence, stru
 		return;
 	}
 	err = offset < 0 ? ERR_NO_DATA
-			 : fs_seek(fs, ino, (uint64_t)offset, whence == SEEK_HOLE, &at);
+			 : seek_with_pages(fs, ino, (uint64_t)offset, whence == SEEK_HOLE, &at);
 	if (err == ERR_NO_DATA)
 		fuse_reply_err(req, ENXIO);
 	else if (err)

@@ -108,6 +108,12 @@ static inline bool mount__pages_held(const struct mount_pages *p)
 	return p && (p->mappers > 0 || p->contended);
 }
 
+/* A drop that still runs has cleared `filled`. Takes NULL. */
+static inline bool mount__pages_may_be_dirty(const struct mount_pages *p)
+{
+	return p && p->mappers > 0 && (p->inode->filled || p->asked != p->done);
+}
+
 /* ---- mount_pages.c ---- */
 void mount__pages_init(struct mount *mt);
 /* From a fiber, when @fs has no requests: closes its files, and ends their fibers. */

@@ -2,8 +2,8 @@
  * the calling fiber on requests, none blocks the thread. Each call is one atomic, linearizable
  * operation unless its comment says otherwise. Errors are base/err.h codes.
  *
- * Permissions are the kernel's business (default_permissions) except where only the transaction can
- * check (sticky directories are the kernel's too); path calls check none, but see file_call.h.
+ * These calls check no permissions: the kernel does (default_permissions). rights/fs_caller.h and
+ * rights/file_call.h have the calls that check.
  */
 #ifndef PAXFS_FS_FS_H
 #define PAXFS_FS_FS_H

@@ -5,7 +5,6 @@
  * So every write of somebody who may not keep them asks for it, and the transaction looks at the
  * true mode.
  */
-#include <fcntl.h>
 #include <linux/capability.h>
 #include <linux/fuse.h>
 #include <signal.h>
@@ -13,10 +12,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "mount/mount_status.h"
 #include "mount/pages/mount_pages.h"
-
-#define GROUPS_LOOKED_AT 256
-#define STATUS_MAX	 4096u /* of /proc/PID/status, as far as it is read */
 
 bool mount__proc_is_ours(void)
 {
@@ -70,21 +67,36 @@ static bool kernel_found_member(uint32_t gid)
 	return p && p->inode->mode & S_ISGID && p->inode->gid == gid && p->outsider != h->uid;
 }
 
+static const char *caller_status(fuse_req_t req, struct buf *text)
+{
+	return mount__status_read(mount__caller_pid(req), text);
+}
+
+static bool status_has_group(fuse_req_t req, const char *status, uint32_t gid)
+{
+	struct buf groups = BUF_INIT;
+	bool found = fuse_req_ctx(req)->gid == gid;
+
+	mount__status_groups(status, &groups);
+	for (size_t at = 0; !found && at < groups.len; at += sizeof(gid))
+		found = memcmp(groups.data + at, &gid, sizeof(gid)) == 0;
+	buf_release(&groups);
+	return found;
+}
+
 static bool in_group(void *ctx, uint32_t gid)
 {
 	struct mount_caller *c = ctx;
-	gid_t list[GROUPS_LOOKED_AT];
-	int n;
+	struct buf text = BUF_INIT;
+	bool found;
 
 	if (fuse_req_ctx(c->req)->gid == gid)
 		return true;
 	if (mount__caller_pid(c->req) == 0)
 		return kernel_found_member(gid);
-	n = fuse_req_getgroups(c->req, GROUPS_LOOKED_AT, list);
-	for (int i = 0; i < n && i < GROUPS_LOOKED_AT; i++)
-		if (list[i] == gid)
-			return true;
-	return false;
+	found = status_has_group(c->req, caller_status(c->req, &text), gid);
+	buf_release(&text);
+	return found;
 }
 
 const struct fs_writer *mount__writer(struct mount_caller *c, fuse_req_t req,
@@ -105,34 +117,11 @@ const struct fs_writer *mount__writer(struct mount_caller *c, fuse_req_t req,
 
 /* ---- the caller's status in /proc ---- */
 
-/* The status of the calling thread: what its request's header does not tell. Empty when it is gone,
- * or outside the mount's pid namespace. */
-static char *thread_status(pid_t thread, char text[STATUS_MAX])
-{
-	char path[64];
-	ssize_t n = 0;
-	int fd;
-
-	snprintf(path, sizeof(path), "/proc/%ld/status", (long)thread);
-	fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd >= 0) {
-		n = read(fd, text, STATUS_MAX - 1);
-		close(fd);
-	}
-	text[n > 0 ? n : 0] = '\0';
-	return text;
-}
-
-static char *caller_status(fuse_req_t req, char text[STATUS_MAX])
-{
-	return thread_status(mount__caller_pid(req), text);
-}
-
-static char *request_status(const struct mount_request *r, char text[STATUS_MAX])
+static const char *request_status(const struct mount_request *r, struct buf *text)
 {
 	const struct fuse_in_header *h = r->buf.mem;
 
-	return thread_status(r->mount->own_proc ? (pid_t)h->pid : 0, text);
+	return mount__status_read(r->mount->own_proc ? (pid_t)h->pid : 0, text);
 }
 
 /* Without a status, root is taken to have all. */
@@ -162,56 +151,45 @@ static bool survives(const char *status)
 
 bool mount__caller_survives(fuse_req_t req)
 {
-	char status[STATUS_MAX];
+	struct buf text = BUF_INIT;
+	bool lives = survives(caller_status(req, &text));
 
-	return survives(caller_status(req, status));
+	buf_release(&text);
+	return lives;
 }
 
 bool mount__caller_is_killed(const struct mount_request *r)
 {
-	char status[STATUS_MAX];
+	struct buf text = BUF_INIT;
+	const char *status = request_status(r, &text);
+	bool killed = strstr(status, "\nSigPnd:") && !survives(status);
 
-	return strstr(request_status(r, status), "\nSigPnd:") && !survives(status);
+	buf_release(&text);
+	return killed;
 }
 
 bool mount__caller_goes_on(const struct mount_request *r)
 {
 	static const int enders[] = {SIGHUP, SIGINT, SIGQUIT, SIGABRT, SIGTERM, SIGTSTP};
-	char text[STATUS_MAX];
-	const char *status = request_status(r, text);
+	struct buf text = BUF_INIT;
+	const char *status = request_status(r, &text);
+	bool goes_on = survives(status);
 	uint64_t pending = signal_set(status, "\nSigPnd:") | signal_set(status, "\nShdPnd:");
 
 	for (size_t i = 0; i < sizeof(enders) / sizeof(enders[0]); i++)
 		if (pending >> (enders[i] - 1) & 1)
-			return false;
-	return survives(status);
+			goes_on = false;
+	buf_release(&text);
+	return goes_on;
 }
 
 bool mount__caller_name(const struct mount_request *r, char name[MOUNT_CALLER_NAME])
 {
-	char status[STATUS_MAX];
+	struct buf text = BUF_INIT;
+	bool found = sscanf(request_status(r, &text), "Name: %15[^\n]", name) == 1;
 
-	return sscanf(request_status(r, status), "Name: %15[^\n]", name) == 1;
-}
-
-static bool status_has_group(fuse_req_t req, const char *status, uint32_t gid)
-{
-	const char *at = strstr(status, "\nGroups:");
-	char *end;
-
-	if (fuse_req_ctx(req)->gid == gid)
-		return true;
-	for (at = at ? at + 8 : NULL; at; at = end) {
-		unsigned long g = strtoul(at, &end, 10);
-
-		if (end == at)
-			return false;
-		if (g == gid)
-			return true;
-		if (*end == '\n')
-			return false;
-	}
-	return false;
+	buf_release(&text);
+	return found;
 }
 
 /* May the caller keep set-group-id of that group? The kernel's judgement comes second, because it
@@ -219,16 +197,21 @@ static bool status_has_group(fuse_req_t req, const char *status, uint32_t gid)
 bool mount__caller_keeps_setgid(void *ctx, uint32_t gid)
 {
 	fuse_req_t req = ctx;
-	char status[STATUS_MAX];
+	struct buf text = BUF_INIT;
+	const char *status = caller_status(req, &text);
+	bool keeps = status_has_group(req, status, gid) || has_capability(req, status, CAP_FSETID);
 
-	if (!*caller_status(req, status) && mount__request()->mount->setxattr_ext)
-		return !mount__request()->kills_setgid;
-	return status_has_group(req, status, gid) || has_capability(req, status, CAP_FSETID);
+	if (!*status && mount__request()->mount->setxattr_ext)
+		keeps = !mount__request()->kills_setgid;
+	buf_release(&text);
+	return keeps;
 }
 
 bool mount__caller_is_admin(fuse_req_t req)
 {
-	char status[STATUS_MAX];
+	struct buf text = BUF_INIT;
+	bool is_admin = has_capability(req, caller_status(req, &text), CAP_SYS_ADMIN);
 
-	return has_capability(req, caller_status(req, status), CAP_SYS_ADMIN);
+	buf_release(&text);
+	return is_admin;
 }

@@ -223,7 +223,7 @@ static int flush_moved(struct fs *fs, const struct fs_name *n)
 	return is_dir(n) ? fs__sync_all(fs) : fs__sync(fs, n->entry.ino);
 }
 
-static int move_known(struct fs_op *op, struct move *v)
+static int move_known(struct fs_op *op, struct move *v, bool fresh)
 {
 	struct fs *fs = op->fs;
 	int err = judge(v);
@@ -241,6 +241,10 @@ static int move_known(struct fs_op *op, struct move *v)
 		err = check_order(fs, v);
 	if (!err && exchange(v))
 		err = fs__may_exchange(v->by, &v->from, &v->to);
+	if (!err)
+		err = fs__caller_may_unname(v->by, &v->from, other_parent(v), fresh);
+	if (!err)
+		err = fs__caller_may_unname(v->by, &v->to, other_parent(v) && exchange(v), fresh);
 	if (!err && v->to.present && !exchange(v))
 		err = fs__victim_begin(fs, &v->victim, v->to.entry.ino);
 	if (err)
@@ -300,7 +304,7 @@ static int run(struct fs_op *op, struct move *v)
 		if (fresh)
 			err = look(op->fs, v);
 		if (!err)
-			err = move_known(op, v);
+			err = move_known(op, v, fresh);
 		if (conclusive(err, fresh, v, &stale))
 			return err;
 		err = fresh ? fs__op_conflict(op) : 0;
@@ -374,6 +378,12 @@ int fs_rename_whiteout(struct fs *fs, const struct fs_cred *cred, fs_ino parent,
 		       fs_ino new_parent, struct slice new_name, unsigned flags)
 {
 	return rename_as(FS_TRUSTED(fs), cred, parent, name, new_parent, new_name, flags);
+}
+
+int fs_rename_for(struct fs *fs, struct fs_caller *c, const struct fs_cred *whiteout, fs_ino parent,
+		  struct slice name, fs_ino new_parent, struct slice new_name, unsigned flags)
+{
+	return rename_as(FS_CALLER(fs, c), whiteout, parent, name, new_parent, new_name, flags);
 }
 
 int fs__exchange(struct fs_actor *by, const struct fs_walk *a, const struct fs_walk *b)

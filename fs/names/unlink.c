@@ -220,6 +220,8 @@ static int remove_name(struct fs_actor *by, fs_ino parent, struct slice name, bo
 		if (!err && !n.present)
 			err = ERR_NOT_FOUND;
 		if (!err)
+			err = fs__caller_may_unname(by, &n, false, fresh);
+		if (!err)
 			err = remove_known(&op, by, &n, dir);
 		if (conclusive(err, fresh, &n, &stale))
 			break;
@@ -248,11 +250,21 @@ int fs_unlink(struct fs *fs, fs_ino parent, struct slice name)
 	return fs__unlink(FS_TRUSTED(fs), parent, name);
 }
 
+int fs_unlink_for(struct fs *fs, struct fs_caller *c, fs_ino parent, struct slice name)
+{
+	return fs__unlink(FS_CALLER(fs, c), parent, name);
+}
+
 int fs_rmdir(struct fs *fs, fs_ino parent, struct slice name)
+{
+	return fs_rmdir_for(fs, NULL, parent, name);
+}
+
+int fs_rmdir_for(struct fs *fs, struct fs_caller *c, fs_ino parent, struct slice name)
 {
 	int err = FS_READ_ONLY_CHECK(fs);
 
 	if (!err && fs__name_is_dot(name))
 		err = name.len == 1 ? ERR_INVAL : ERR_NOT_EMPTY;
-	return err ? err : remove_name(FS_TRUSTED(fs), parent, name, true);
+	return err ? err : remove_name(FS_CALLER(fs, c), parent, name, true);
 }

@@ -59,10 +59,13 @@ static int ask_list(struct fs_actor *by, fs_ino ino, const struct fs_inode *rec,
 
 int fs__may_as_seen(struct fs_actor *by, fs_ino ino, const struct fs_inode *rec, unsigned want)
 {
+	return !by->user || by->user->cred.uid == 0 ? 0 : fs__may_by_mode(by, ino, rec, want);
+}
+
+int fs__may_by_mode(struct fs_actor *by, fs_ino ino, const struct fs_inode *rec, unsigned want)
+{
 	const struct fs_user *u = by->user;
 
-	if (!u || u->cred.uid == 0)
-		return 0;
 	if (u->cred.uid == rec->uid)
 		return covers(rec->perm >> 6, want);
 	if (rec->xattrs & FS_HAS_ACCESS_ACL && rec->perm & S_IRWXG) /* Linux skips a list with mask 0 */

@@ -4,12 +4,14 @@
 #define PAXFS_FS_RIGHTS_H
 
 #include "fs/fs_internal.h"
+#include "fs/rights/fs_caller.h"
 
 enum fs_right { FS_MAY_SEARCH = 1, FS_MAY_WRITE = 2, FS_MAY_READ = 4 };
 
 struct fs_actor { /* who makes one call by path */
 	struct fs *fs;
 	const struct fs_user *user; /* NULL: somebody with all rights */
+	struct fs_caller *caller;   /* of a mount, instead of a user; or NULL */
 	fs_ino top;
 	struct fs_fact *facts; /* owned */
 	uint32_t fact_count;
@@ -17,6 +19,7 @@ struct fs_actor { /* who makes one call by path */
 	bool committed; /* a transaction has found all facts true */
 };
 #define FS_TRUSTED(of) (&(struct fs_actor){.fs = (of), .top = FS_ROOT_INO})
+#define FS_CALLER(of, c) (&(struct fs_actor){.fs = (of), .caller = (c), .top = FS_ROOT_INO})
 
 /* ---- rights_facts.c ---- */
 
@@ -38,11 +41,21 @@ int fs__facts_confirm(struct fs_actor *by); /* after a read or a refusal: do the
 bool fs__in_group(const struct fs_user *u, uint32_t gid);
 /* Judges the state @rec, and notes no fact. @want: enum fs_right. */
 int fs__may_as_seen(struct fs_actor *by, fs_ino ino, const struct fs_inode *rec, unsigned want);
+/* The same for an actor with a user, whose uid 0 has no privilege. */
+int fs__may_by_mode(struct fs_actor *by, fs_ino ino, const struct fs_inode *rec, unsigned want);
 int fs__may(struct fs_actor *by, fs_ino ino, unsigned want);
 int fs__may_unname(struct fs_actor *by, const struct fs_name *n); /* also ERR_PERM: sticky */
 int fs__may_exchange(struct fs_actor *by, const struct fs_name *a, const struct fs_name *b);
 int fs__may_follow(struct fs_actor *by, fs_ino dir, struct slice name, fs_ino link); /* a last one */
 int fs__may_overwrite(struct fs_actor *by, fs_ino dir, const struct fs_inode *file);
+
+/* ---- rights_caller.c: errors as in fs_caller.h; 0 without a caller ---- */
+
+/* Right after the lookup of @ino. @flags: FS_O_*. */
+int fs__caller_may_open(struct fs *fs, struct fs_caller *c, fs_ino parent, fs_ino ino, unsigned flags);
+/* @moves_away: to another directory. Unless @n is @fresh, it judges by hints, and refuses only with
+ * ERR_CONDITION. */
+int fs__caller_may_unname(struct fs_actor *by, const struct fs_name *n, bool moves_away, bool fresh);
 
 /* ---- calls of fs.h, for an actor ---- */
 

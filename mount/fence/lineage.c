@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "mount/mount_status.h"
 
 #define TEXT_SIZE      1024u /* of a file in /proc, as far as it is read */
 #define ANCESTORS_MAX  1024u /* a process with more is unknown */
@@ -106,10 +107,12 @@ struct life { /* of the process that has a pid now */
 /* A process has no code while exec closes its files and mappings. */
 static bool is_in_exec(pid_t pid)
 {
-	char status[TEXT_SIZE];
-	const char *line = read_proc(pid, "status", status) ? NULL : strstr(status, "\nVmExe:");
+	struct buf text = BUF_INIT;
+	const char *line = strstr(mount__status_read(pid, &text), "\nVmExe:");
+	bool in_exec = line && strtoull(line + strlen("\nVmExe:"), NULL, 10) == 0;
 
-	return line && strstr(line, " kB") && strtoull(line + strlen("\nVmExe:"), NULL, 10) == 0;
+	buf_release(&text);
+	return in_exec;
 }
 
 static struct life life_of(pid_t pid)

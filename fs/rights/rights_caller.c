@@ -1,0 +1,121 @@
+/* The checks that a kernel makes of the inode behind a name, made again (fs_caller.h). */
+#include "fs/rights/rights.h"
+
+/* With the pending changes, as the kernel has seen it. */
+static int inode_shown(struct fs *fs, fs_ino ino, bool fresh, struct fs_inode *rec)
+{
+	int err = fresh ? fs__inode_get(fs, ino, rec) : fs__inode_known(fs, ino, rec);
+	struct fs_attr a;
+
+	if (err)
+		return err;
+	fs__attr(fs, ino, rec, &a);
+	rec->perm = a.mode & ALLPERMS;
+	rec->uid = a.uid;
+	rec->gid = a.gid;
+	return 0;
+}
+
+/* The rights that the caller has, whatever its further groups are. */
+static unsigned sure_rights(const struct fs_caller *c, const struct fs_inode *rec)
+{
+	unsigned perm = rec->perm, group = (perm & S_IRWXG) / S_IXGRP;
+
+	if (c->uid == rec->uid)
+		return (perm & S_IRWXU) / S_IXUSR;
+	if (rec->xattrs & FS_HAS_ACCESS_ACL)
+		return 0;
+	return c->gid == rec->gid ? group : group & perm;
+}
+
+static int may_access(struct fs *fs, struct fs_caller *c, fs_ino ino, const struct fs_inode *rec,
+		      unsigned want)
+{
+	struct fs_user user = {.cred = {.uid = c->uid, .gid = c->gid}};
+	struct fs_actor by = {.fs = fs, .user = &user};
+	const struct fs_powers *powers;
+	int err;
+
+	if ((sure_rights(c, rec) & want) == want)
+		return 0;
+	powers = c->powers(c);
+	if (powers->overrides_modes)
+		return 0;
+	if (!powers->knows_groups)
+		return ERR_CONFLICT;
+	user.groups = powers->groups;
+	user.group_count = powers->group_count;
+	err = fs__may_by_mode(&by, ino, rec, want);
+	return err == ERR_ACCESS && (by.outdated || !powers->unprivileged) ? ERR_CONFLICT : err;
+}
+
+/* The kernel applies protected_regular itself, but only after the truncation. */
+static int may_truncate_in(struct fs *fs, struct fs_caller *c, fs_ino parent, uint32_t owner)
+{
+	struct fs_inode dir;
+	unsigned level;
+	int err = inode_shown(fs, parent, false, &dir);
+
+	if (err || !(dir.perm & S_ISVTX) || dir.uid == owner)
+		return err;
+	level = c->powers(c)->protected_regular;
+	return level > 0 && dir.perm & (level > 1 ? S_IWOTH | S_IWGRP : S_IWOTH) ? ERR_ACCESS : 0;
+}
+
+int fs__caller_may_open(struct fs *fs, struct fs_caller *c, fs_ino parent, fs_ino ino, unsigned flags)
+{
+	unsigned want = (flags & FS_O_READ ? FS_MAY_READ : 0u) |
+			(flags & (FS_O_WRITE | FS_O_TRUNC) ? FS_MAY_WRITE : 0u);
+	struct fs_inode rec;
+	int err;
+
+	if (!c)
+		return 0;
+	err = inode_shown(fs, ino, false, &rec);
+	if (err)
+		return err;
+	if (rec.type != FS_T_FILE) /* the kernel opens pipes and devices itself */
+		return rec.type == FS_T_DIR ? ERR_IS_DIR : ERR_CONFLICT;
+	if (flags & FS_O_TRUNC && rec.uid != c->uid)
+		err = may_truncate_in(fs, c, parent, rec.uid);
+	return err ? err : may_access(fs, c, ino, &rec, want);
+}
+
+static int may_unname(struct fs *fs, struct fs_caller *c, const struct fs_name *n, bool reparents,
+		      bool fresh)
+{
+	struct fs_inode dir, rec;
+	bool sticky;
+	int err = inode_shown(fs, n->dir, fresh, &dir);
+
+	if (err)
+		return err;
+	if (fresh) /* the name may be younger than a chmod of its directory */
+		err = may_access(fs, c, n->dir, &dir, FS_MAY_WRITE | FS_MAY_SEARCH);
+	if (err && err != ERR_CONFLICT) /* in doubt, the kernel's check of the directory stands */
+		return err;
+	sticky = dir.perm & S_ISVTX && dir.uid != c->uid;
+	if (!sticky && !reparents)
+		return 0;
+	err = inode_shown(fs, n->entry.ino, fresh, &rec);
+	if (!err && sticky && rec.uid != c->uid && !c->powers(c)->owns_all)
+		err = c->powers(c)->unprivileged ? ERR_PERM : ERR_CONFLICT;
+	if (!err && reparents)
+		err = may_access(fs, c, n->entry.ino, &rec, FS_MAY_WRITE);
+	/* Else a caller with unknown powers could never use them. */
+	return err == ERR_CONFLICT && c->kernel_knows(c, n->entry.ino) ? 0 : err;
+}
+
+int fs__caller_may_unname(struct fs_actor *by, const struct fs_name *n, bool moves_away, bool fresh)
+{
+	int err;
+
+	if (!by->caller || !n->present)
+		return 0;
+	err = may_unname(by->fs, by->caller, n, moves_away && n->entry.type == FS_T_DIR, fresh);
+	if (err == ERR_STALE) /* the name has gone with its inode, so the transaction will fail */
+		return 0;
+	if (!fresh && (err == ERR_ACCESS || err == ERR_PERM || err == ERR_CONFLICT))
+		return ERR_CONDITION;
+	return err;
+}

@@ -1,0 +1,21 @@
+/* The caller of a request that takes a name, as fs/rights/fs_caller.h needs it. */
+#ifndef PAXFS_MOUNT_MOUNT_RIGHTS_H
+#define PAXFS_MOUNT_MOUNT_RIGHTS_H
+
+#include "fs/rights/fs_caller.h"
+#include "mount/mount_internal.h"
+
+struct mount_rights {
+	struct fs_caller caller;
+	fuse_req_t req;
+	struct mount_caller writer;
+	bool has_powers;
+	struct fs_powers powers;
+	struct buf groups;
+};
+
+/* When an operation begins. The result lies in @r; NULL: the call needs no check. */
+struct fs_caller *mount__rights_init(struct mount_rights *r, fuse_req_t req);
+void mount__rights_release(struct mount_rights *r);
+
+#endif

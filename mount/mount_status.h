@@ -1,0 +1,15 @@
+/* /proc/TID/status, whole: most fields follow the groups, of which a thread can have 65,536. */
+#ifndef PAXFS_MOUNT_MOUNT_STATUS_H
+#define PAXFS_MOUNT_MOUNT_STATUS_H
+
+#include <sys/types.h>
+
+#include "base/buf.h"
+
+/* Returns the text, which lies in @out; "" if /proc does not show the thread. The caller releases
+ * @out in both cases. */
+const char *mount__status_read(pid_t thread, struct buf *out);
+/* Appends the supplementary groups to @out, each as a uint32_t. */
+void mount__status_groups(const char *status, struct buf *out);
+
+#endif

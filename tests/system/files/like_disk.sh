@@ -1,0 +1,54 @@
+#!/bin/bash
+# Calls of which FUSE tells the mount only a part end as on a local disk, in every caching mode.
+# shellcheck source=tests/system/lib/lib.sh
+. "$(dirname "$0")/../lib/lib.sh"
+MODES=(rw cache=close cache=fsync)
+CLEANUP=leave
+
+leave() {
+	local point
+	for point in "$T"/side-*; do unmount_quietly "$point"; done
+	cleanup
+}
+in_each_mode() { # in_each_mode COMMAND...: it gets a new sticky directory, as two mounts show it
+	local mode dir
+	for mode in "${MODES[@]}"; do
+		echo "mode $mode"
+		dir=$(mktemp -d -p "$T/side-a-$mode")
+		chmod 1777 "$dir"
+		"$@" "$dir" "$T/side-b-$mode/${dir##*/}"
+	done
+}
+keeps_setgid() (
+	cd "$1"
+	install -d -o 61001 -g 1500002000 -m 2770 dir
+	install -o 61001 -g 1500002000 -m 2660 /dev/null file
+	setpriv --reuid 61001 --regid 61001 --groups "$(seq -s, 1500000001 1500002000)" \
+		sh -c 'setfacl -m u:61002:rx dir && echo x >>file'
+	[ "$(stat -c %a dir file | xargs)" = "2770 2660" ]
+)
+removes_by_capability() (
+	cd "$1"
+	install -o 61002 /dev/null file
+	setpriv --reuid 61001 --inh-caps +fowner --ambient-caps +fowner rm -f file
+)
+
+test_start() {
+	local mode side
+	store_up 1 2
+	for mode in "${MODES[@]}"; do
+		for side in a b; do MOUNT_OPTIONS=$mode MNT2=$T/side-$side-$mode second_mount; done
+	done
+}
+test_dirty_pages_are_no_holes() { in_each_mode "$PROG/likedisk" holes; }
+test_dirty_pages_in_a_transaction() { "$PAXFS" txn --mount "$MNT" -- "$PROG/likedisk" holes "$MNT" "$MNT"; }
+test_users_race_for_names() { in_each_mode "$PROG/likedisk" names; }
+test_a_capability_passes_the_sticky_bit() { in_each_mode removes_by_capability; }
+test_many_groups() { in_each_mode keeps_setgid; }
+test_append_flags() { in_each_mode "$PROG/likedisk" flags; }
+test_split_appends() { in_each_mode "$PROG/likedisk" vectors; }
+test_split_appends_with_a_flag() {
+	MODES=(rw cache=close) # under a claim, the mount learns of the flag only at the first collision
+	in_each_mode "$PROG/likedisk" flagged_vectors
+}
+run_tests

@@ -9,7 +9,7 @@
  * stands; elsewhere nothing).
  *
  * The list below is the only one. A name that is not in it does not compile, in either build; one that
- * is not used in the code fails tests/system/failpoints.sh, which hits each in each of its roles.
+ * is not used in the code fails failpoints.sh, which hits each in each of its roles.
  */
 #ifndef PAXFS_BASE_FAILPOINT_H
 #define PAXFS_BASE_FAILPOINT_H
@@ -25,7 +25,7 @@
  * away; freeze: another leader stops and goes on; bounce: another node restarts; floor: sessions grow
  * old; ask: the node is asked for the layout; boot: it starts, and has missed entries; boot_elect: then
  * a leader is killed; behind: it starts, behind the others' logs; source: another one does; init: a
- * cluster is made. upgrade, move: tests/system/failpoints_change.sh. shard: failpoints_shards.sh.
+ * cluster is made. upgrade, move: failpoints_change.sh. shard: failpoints_shards.sh.
  * cells, trim, claims, evict, holder: failpoints_data.sh. */
 #define FAILPOINTS(X)                                                                              \
 	/* the log */                                                                              \

@@ -67,7 +67,7 @@ static int fill_pages(struct mount_pages *p, struct fs_file *f, uint64_t offset,
 	buf_release(&whole);
 	mount__overtaken_note_fill(p, t.range);
 	if (out->len < size) /* the kernel takes this for the end of the file */
-		mount__pages_may_shrink(p->inode, offset + out->len);
+		p->inode->size_min = u64_min(p->inode->size_min, offset + out->len);
 	return 0;
 }
 
@@ -148,7 +148,6 @@ struct write {
 	uint64_t offset;
 	struct slice data;
 	struct fs_write_how how;
-	struct mount_part part;
 	bool buffered, overtaken;
 	struct mount_transfer done; /* its range: where the bytes went */
 };
@@ -159,19 +158,6 @@ static uint64_t versions_of_write(const struct mount_pages *p, uint64_t before)
 	bool first = mount__pages_in_view(p) && p->inode->size_max == 0;
 
 	return first ? fs_writes_here(p->fs, p->ino) - before : 1;
-}
-
-static int store(struct write *w, struct fs_write_how *how, uint64_t *end)
-{
-	int err = fs_write_how(w->file, w->offset, w->data, how, end);
-
-	if (err == ERR_CONDITION) {
-		err = mount__append_ask(w->pages, &w->part, how);
-		if (!err)
-			err = fs_write_how(w->file, w->offset, w->data, how, end);
-	}
-	mount__append_done(w->pages, &w->part, how, err);
-	return err;
 }
 
 static int write_in_turn(struct write *w)
@@ -196,8 +182,8 @@ static int write_in_turn(struct write *w)
 	if (w->buffered && !w->overtaken)
 		mount__copies_update(p, w->offset, w->data);
 	if (!err)
-		err = store(w, &how, &end);
-	/* The kernel may have cached an append at another place. */
+		err = fs_write_how(w->file, w->offset, w->data, &how, &end);
+	/* After fcntl has set O_APPEND, the kernel may have cached the record at another place. */
 	if (err || (w->buffered && end != w->offset + w->data.len))
 		e->version = 0;
 	else if (e->version != 0 && !pending)
@@ -257,22 +243,6 @@ static int write_buffered(fuse_req_t req, struct write *w)
 	return err;
 }
 
-static int write_for_program(fuse_req_t req, const struct fuse_file_info *fi, struct write *w)
-{
-	int err;
-
-	w->part = (struct mount_part){.range = {w->offset, w->offset + w->data.len},
-				      .bytes = w->data.p,
-				      .thread = mount__caller_pid(req),
-				      .flags = fi->flags,
-				      .buffered = fi->lock_owner == 0};
-	err = mount__append_choose(w->pages, &w->part, &w->how);
-	if (!err)
-		return w->part.buffered ? write_buffered(req, w) : write_direct(w);
-	w->pages->inode->version = 0; /* the pages may have the bytes */
-	return err;
-}
-
 void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size, off_t offset,
 		  struct fuse_file_info *fi)
 {
@@ -296,8 +266,10 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 			mount__handles_note_error(mt, ino, err);
 		if (err)
 			mount__sync_keep_error(w.pages);
+	} else if (fi->lock_owner != 0) {
+		err = write_direct(&w);
 	} else {
-		err = write_for_program(req, fi, &w);
+		err = write_buffered(req, &w);
 	}
 	if (mount__view())
 		mount__view_changed(mount__view(), ino, w.how.writer);

@@ -111,16 +111,8 @@ void mount__pages_changed(struct mount_pages *p, uint64_t end)
 {
 	p->changed = ++p->mount->pages.changes;
 	p->inode->size_max = u64_max(p->inode->size_max, end);
-	p->append.least_end = u64_max(p->append.least_end, end);
 	mount__pages_share(p);
 	mount__keep_written(p);
-}
-
-void mount__pages_may_shrink(struct mount_inode *e, uint64_t size)
-{
-	e->size_min = u64_min(e->size_min, size);
-	if (e->pages)
-		e->pages->append.least_end = u64_min(e->pages->append.least_end, size);
 }
 
 bool mount__pages_have_mode(const struct mount_inode *e, const struct fs_attr *a)
@@ -179,7 +171,6 @@ static void impose_size(fuse_req_t req, struct mount_inode *e, uint64_t size)
 		mount__threads_note(p, mount__caller_pid(req), true);
 	}
 	p->resizes++;
-	p->append.least_end = size;
 	mount__pages_changed(p, size);
 }
 
@@ -232,8 +223,7 @@ static void may_take(struct mount_inode *e, const struct fs_attr *a)
 {
 	bool is_new = e->lookups == 0 && !e->pages;
 
-	mount__pages_may_shrink(e, a->size);
-	e->size_min = is_new ? a->size : e->size_min;
+	e->size_min = is_new ? a->size : u64_min(e->size_min, a->size);
 	e->size_max = is_new ? a->size : u64_max(e->size_max, a->size);
 	if (is_new)
 		note_mode(e, a);
@@ -336,7 +326,6 @@ static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e, st
 	p->inode = e;
 	p->fs = fs;
 	p->ino = a->ino;
-	p->append.least_end = e->size_min;
 	p->imposed.fire = imposed_ends;
 	p->progress.newest_first = true;
 	TAILQ_INIT(&p->transfers);
@@ -498,7 +487,7 @@ void mount__pages_doubt(struct mount *mt)
 		if (mount__pages_in_view(p))
 			continue;
 		e->filled = true;
-		e->version = e->size_min = p->append.least_end = 0;
+		e->version = e->size_min = 0;
 		e->size_max = INT64_MAX;
 		mount__refresh_mark(p, MOUNT_WHOLE_FILE);
 		(void)fuse_lowlevel_notify_inval_inode(mt->session, e->ino, -1, 0);

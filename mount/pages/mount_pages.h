@@ -88,16 +88,6 @@ struct mount_pages {
 		pid_t writer;			      /* the last thread that began a write */
 	} fills;
 
-	struct { /* mount_append.c */
-		uint64_t least_end;	    /* the kernel starts no append before this offset */
-		uint64_t last_end, flushes; /* of the last write, or 0; `flushes` before that write */
-		uint64_t part_end;	    /* of that write, if it may be part of an append; or 0 */
-		bool has_seen_flag;	    /* RWF_APPEND or RWF_NOAPPEND */
-		bool has_seen_other;	    /* a caller that was in no write call, as after AIO */
-		pid_t thread;		    /* whose append has more parts; or 0 */
-		uint64_t calls, call_end;   /* its mount__thread_calls; its end, as the kernel counts */
-	} append;
-
 	/* mount_keep.c */
 	enum { WATCH_NONE, WATCH_YOUNG, WATCH_STARTING, WATCH_ON } watch;
 	bool kept;	      /* the keeper's fiber exists */
@@ -152,7 +142,6 @@ void mount__pages_settle(struct mount_pages *p); /* frees it if nothing uses it 
 
 /* This mount may have changed the file, and the kernel will raise its size to @end. */
 void mount__pages_changed(struct mount_pages *p, uint64_t end);
-void mount__pages_may_shrink(struct mount_inode *e, uint64_t size); /* the kernel may take @size */
 /* Before the answer to SETATTR, LINK or CREATE, which the kernel always takes. Unless it @truncates,
  * this waits, and puts the kernel's own size into @a. */
 void mount__pages_impose(fuse_req_t req, struct fs_attr *a, bool truncates);
@@ -217,29 +206,6 @@ void mount__thread_wait(struct mount_pages *p, pid_t thread); /* until it sleeps
 /* Has @thread taken its answer? One look, which waits. *@ticks begins as 0, and joins the looks. */
 bool mount__thread_has_run(struct mount *mt, pid_t thread, uint64_t *ticks);
 char mount__job_state(const struct mount_job *job); /* of its thread, as in proc(5); 0: unknown */
-uint64_t mount__thread_calls(struct mount *mt, pid_t thread); /* rises after each read and write */
-#define MOUNT_SYSCALL_ARGS 6u
-struct mount_syscall {
-	long number;
-	uint64_t args[MOUNT_SYSCALL_ARGS];
-};
-/* The call in which @thread waits for an answer. May wait. ERR_NOT_FOUND, ERR_INTERRUPTED. */
-int mount__thread_syscall(struct mount *mt, pid_t thread, struct mount_syscall *out);
-
-/* ---- mount_append.c: appends that the kernel hides or splits ---- */
-struct mount_part { /* a WRITE of a program */
-	struct mount_range range;
-	const void *bytes; /* borrowed */
-	pid_t thread; /* 0: unknown */
-	int flags;    /* of the descriptor */
-	bool buffered;
-};
-/* These two set `append`, `continues` and `if_at_end`: before the write, and after its ERR_CONDITION.
- * They may wait. 0 or ERR_INTERRUPTED. */
-int mount__append_choose(struct mount_pages *p, const struct mount_part *w, struct fs_write_how *how);
-int mount__append_ask(struct mount_pages *p, const struct mount_part *w, struct fs_write_how *how);
-void mount__append_done(struct mount_pages *p, const struct mount_part *w,
-			const struct fs_write_how *how, int err);
 
 /* ---- mount_overtaken.c: fills that miss a buffered write ---- */
 void mount__overtaken_note_fill(struct mount_pages *p, struct mount_range range); /* at its answer */

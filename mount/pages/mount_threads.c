@@ -10,7 +10,6 @@
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,7 +17,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/err.h"
 #include "base/mem.h"
 #include "base/u64.h"
 #include "mount/handover/mount_saved.h"
@@ -101,7 +99,7 @@ static struct mount_io_file *files_of(struct mount *mt, pid_t thread)
 	return f;
 }
 
-uint64_t mount__thread_calls(struct mount *mt, pid_t thread)
+static uint64_t calls_at_answer(struct mount *mt, pid_t thread)
 {
 	struct mount_io_file *f = files_of(mt, thread);
 	uint64_t calls = read_calls(f->fd);
@@ -146,40 +144,6 @@ static bool is_in_lseek(struct mount *mt, pid_t thread)
 		    fiber_sleep(PAUSE_NS) != 0)
 			break;
 	return strtol(text, NULL, 10) == SYS_lseek;
-}
-
-/* The arguments are followed by the stack pointer. A thread of the kernel or of io_uring has none. */
-static int parse_syscall(char *text, struct mount_syscall *out)
-{
-	out->number = strtol(text, &text, 10);
-	for (unsigned i = 0; i < MOUNT_SYSCALL_ARGS; i++)
-		out->args[i] = strtoull(text, &text, 16);
-	return strtoull(text, NULL, 16) != 0 ? 0 : ERR_NOT_FOUND;
-}
-
-int mount__thread_syscall(struct mount *mt, pid_t thread, struct mount_syscall *out)
-{
-	uint64_t ticks = 0;
-	bool has_run = false; /* since the request: if it still runs, it does not wait for the answer */
-
-	for (unsigned i = 0; thread != 0 && i < LOOKS_MAX; i++) {
-		struct mount_io_file *f = files_of(mt, thread);
-		char text[256] = "";
-
-		if (pread(f->call_fd, text, sizeof(text) - 1, 0) < 0 && i == 0 && errno != EPERM)
-			close_files(f); /* they may be those of an earlier thread with this id */
-		else if (strncmp(text, "running", 7) != 0)
-			return parse_syscall(text, out);
-		else if (i < CALL_LOOKS) /* the loop may have taken its processor */
-			(void)sched_yield();
-		else if (has_run)
-			break;
-		else if (fiber_sleep(PAUSE_NS) != 0)
-			return ERR_INTERRUPTED;
-		else
-			has_run = mount__thread_has_run(mt, thread, &ticks);
-	}
-	return ERR_NOT_FOUND;
 }
 
 /* lseek sends the same GETATTR as read, and is not counted. A look slows the request down, so
@@ -333,7 +297,7 @@ void mount__threads_note(struct mount_pages *p, pid_t thread, bool sets)
 	if (thread == 0)
 		return;
 	if (p->readers > 0)
-		t.calls = mount__thread_calls(p->mount, thread);
+		t.calls = calls_at_answer(p->mount, thread);
 	if (p->readers > 0 && sets && read_state(thread, &times) != 0)
 		t.ticks = times.user + times.system + 1;
 	forget(p, thread, 0);

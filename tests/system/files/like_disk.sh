@@ -45,10 +45,4 @@ test_dirty_pages_in_a_transaction() { "$PAXFS" txn --mount "$MNT" -- "$PROG/like
 test_users_race_for_names() { in_each_mode "$PROG/likedisk" names; }
 test_a_capability_passes_the_sticky_bit() { in_each_mode removes_by_capability; }
 test_many_groups() { in_each_mode keeps_setgid; }
-test_append_flags() { in_each_mode "$PROG/likedisk" flags; }
-test_split_appends() { in_each_mode "$PROG/likedisk" vectors; }
-test_split_appends_with_a_flag() {
-	MODES=(rw cache=close) # under a claim, the mount learns of the flag only at the first collision
-	in_each_mode "$PROG/likedisk" flagged_vectors
-}
 run_tests

@@ -81,6 +81,8 @@ int fs__caller_may_open(struct fs *fs, struct fs_caller *c, fs_ino parent, fs_in
 	return err ? err : may_access(fs, c, ino, &rec, want);
 }
 
+/* overlayfs has its caller's ids, but its mounter's capabilities. It needs them for whiteouts, and
+ * in its work directory, which has mode 000. */
 static int may_unname(struct fs *fs, struct fs_caller *c, const struct fs_name *n, bool reparents,
 		      bool fresh)
 {
@@ -88,7 +90,7 @@ static int may_unname(struct fs *fs, struct fs_caller *c, const struct fs_name *
 	bool sticky;
 	int err = inode_shown(fs, n->dir, fresh, &dir);
 
-	if (err)
+	if (err || (dir.perm & ACCESSPERMS) == 0)
 		return err;
 	if (fresh) /* the name may be younger than a chmod of its directory */
 		err = may_access(fs, c, n->dir, &dir, FS_MAY_WRITE | FS_MAY_SEARCH);
@@ -98,6 +100,8 @@ static int may_unname(struct fs *fs, struct fs_caller *c, const struct fs_name *
 	if (!sticky && !reparents)
 		return 0;
 	err = inode_shown(fs, n->entry.ino, fresh, &rec);
+	if (!err && rec.type == FS_TYPE(S_IFCHR) && rec.rdev == 0)
+		return 0;
 	if (!err && sticky && rec.uid != c->uid && !c->powers(c)->owns_all)
 		err = c->powers(c)->unprivileged ? ERR_PERM : ERR_CONFLICT;
 	if (!err && reparents)

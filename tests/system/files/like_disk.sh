@@ -32,6 +32,13 @@ removes_by_capability() (
 	install -o 61002 /dev/null file
 	setpriv --reuid 61001 --inh-caps +fowner --ambient-caps +fowner rm -f file
 )
+replaces_lower_files() {
+	mkdir "$1"/{upper,work}
+	mount -t overlay -o "lowerdir=$T/lower,upperdir=$1/upper,workdir=$1/work" layers "$T/side-0"
+	env -C "$T/side-0/tmp" setpriv --reuid 61001 --regid 61001 --clear-groups \
+		sh -c 'rm a b && echo x >a && mkdir -m 555 b'
+	umount "$T/side-0"
+}
 
 test_start() {
 	local mode side
@@ -45,4 +52,10 @@ test_dirty_pages_in_a_transaction() { "$PAXFS" txn --mount "$MNT" -- "$PROG/like
 test_users_race_for_names() { in_each_mode "$PROG/likedisk" names; }
 test_a_capability_passes_the_sticky_bit() { in_each_mode removes_by_capability; }
 test_many_groups() { in_each_mode keeps_setgid; }
+test_a_user_of_overlayfs_replaces_whiteouts() {
+	install -d -m 1777 "$T/lower/tmp" "$T/side-0"
+	install -o 61001 /dev/null "$T/lower/tmp/a"
+	install -o 61001 /dev/null "$T/lower/tmp/b"
+	in_each_mode replaces_lower_files
+}
 run_tests

@@ -67,6 +67,13 @@ struct kv_pass *kv_access_by_key(const struct kv_access *a, const struct net_pub
 	return NULL;
 }
 
+bool kv_access_key_is_revoked(const struct kv_access *a, const struct net_public *key)
+{
+	const struct kv_pass *p = kv_access_by_key(a, key);
+
+	return p && p->state == KV_PASS_REVOKED;
+}
+
 struct kv_pass *kv_access_by_token(const struct kv_access *a, const struct net_public *token)
 {
 	for (uint32_t i = 0; i < a->pass_count; i++)

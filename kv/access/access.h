@@ -84,6 +84,7 @@ struct kv_pass *kv_access_by_key(const struct kv_access *a, const struct net_pub
 struct kv_pass *kv_access_by_token(const struct kv_access *a, const struct net_public *token);
 struct kv_pass *kv_access_by_name(const struct kv_access *a, const char *name);
 bool kv_access_is_revoked(const struct kv_access *a, uint32_t number); /* even if no longer listed */
+bool kv_access_key_is_revoked(const struct kv_access *a, const struct net_public *key);
 bool kv_pass_has_expired(const struct kv_pass *p, uint64_t now_s);
 
 void kv_public_encode(struct buf *out, const struct net_public *k);

@@ -127,9 +127,8 @@ uint32_t census_voters(const struct census *c, uint32_t group)
 static bool is_revoked(const struct census *c, uint32_t node)
 {
 	const struct kv_roster_node *n = kv_roster_node(&c->roster, node);
-	const struct kv_pass *p = n ? kv_access_by_key(&c->roster.access, &n->key) : NULL;
 
-	return p && p->state == KV_PASS_REVOKED;
+	return n && kv_access_key_is_revoked(&c->roster.access, &n->key);
 }
 
 static bool loses_majority(const struct census *c, uint32_t group, const struct kv_members *of,

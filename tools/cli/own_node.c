@@ -30,9 +30,8 @@ int own_node_read_roster(const struct datadir *d, struct kv_roster *out, struct 
 static bool is_revoked(const struct kv_roster *r, const struct keyring *k)
 {
 	struct net_public key = net_secret_public(k->file.key);
-	const struct kv_pass *p = kv_access_by_key(&r->access, &key);
 
-	return p && p->state == KV_PASS_REVOKED;
+	return kv_access_key_is_revoked(&r->access, &key);
 }
 
 static bool fits(const struct choice *c, const struct kv_roster *r, const char *dir)

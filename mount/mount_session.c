@@ -254,6 +254,21 @@ int mount__session_inherit(struct mount *mt, int fuse_fd)
 	return 0;
 }
 
+/* MOUNT_DENIED says that no other options would help. fusermount3 passes no errno on. */
+static int explain_failed_mount(struct mount *mt, int errnum)
+{
+	bool is_root = geteuid() == 0;
+	bool denied = errnum == EPERM || errnum == EACCES || errnum == ENODEV || errnum == ENOSYS;
+
+	if (!is_root)
+		denied = !mt->cfg->options->allow_other;
+	return msg_set(mt->msg, ERR_PERM, "%s %s: %s", denied ? MOUNT_DENIED : "cannot mount at",
+		       mt->cfg->mountpoint,
+		       is_root ? strerror(errnum)
+			       : "not permitted (see fusermount3(1) and "
+				 "user_allow_other in /etc/fuse.conf)");
+}
+
 static int mount_session(struct mount *mt)
 {
 	struct statx sx;
@@ -262,10 +277,7 @@ static int mount_session(struct mount *mt)
 	if (err)
 		return err;
 	if (fuse_session_mount(mt->session, mt->cfg->mountpoint) != 0)
-		return msg_set(mt->msg, ERR_PERM, MOUNT_DENIED " %s: %s", mt->cfg->mountpoint,
-			       geteuid() == 0 ? strerror(errno)
-					      : "not permitted (see fusermount3(1) and "
-						"user_allow_other in /etc/fuse.conf)");
+		return explain_failed_mount(mt, errno);
 	mt->mounted = true;
 	if (statx(AT_FDCWD, mt->cfg->mountpoint, AT_STATX_DONT_SYNC, 0, &sx) == 0)
 		mt->device = makedev(sx.stx_dev_major, sx.stx_dev_minor);

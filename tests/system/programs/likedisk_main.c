@@ -76,7 +76,7 @@ static void holes(void)
 static void race_for_names(int side)
 {
 	uid_t user = FIRST_USER + (uid_t)side;
-	char name[LINE];
+	char name[32];
 	struct stat st;
 
 	EXPECT(setgroups(0, NULL) == 0 && setgid(user) == 0 && setuid(user) == 0);

@@ -42,7 +42,8 @@ test_a_group_is_added() {
 	exits 0 'added group 2' px groups add
 	serve 3
 	soon all_serving
-	exits 0 'group 2 has the leader 3' px groups lead 2 3
+	soon px groups lead 2 3 # the controller polls a silent node only once a second
+	holds groups '.groups[2].leader == 3'
 }
 test_level_5_still_counts_an_unchecked_copy() {
 	clear_away

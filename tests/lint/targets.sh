@@ -15,7 +15,7 @@ done
 
 if [ -d tests/system ]; then
 	shopt -s globstar
-	named=$(sed -n 's/^\t.*tests\/system\///p' tests/system/*.mk)
+	named=$(sed -n 's,^\(\t\|RUN_\).*tests/system/,,p' tests/system/*.mk)
 	for script in tests/system/**/*.sh; do
 		name=$(basename "$script" .sh)
 		twins=(tests/system/*/"$name.sh")

@@ -43,7 +43,7 @@ test_a_group_is_added() {
 	serve 3
 	soon all_serving
 	soon px groups lead 2 3 # the controller polls a silent node only once a second
-	holds groups '.groups[2].leader == 3'
+	exits 0 'group 2 has the leader 3' px groups lead 2 3
 }
 test_level_5_still_counts_an_unchecked_copy() {
 	clear_away

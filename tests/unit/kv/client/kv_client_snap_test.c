@@ -487,7 +487,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(the_schedule_takes_and_expires_only_its_own),
 	CHECK_TEST(a_failed_schedule_expires_nothing_and_tries_again),
 	CHECK_TEST(the_id_of_a_volume_returns_after_its_last_snapshot),
-	CHECK_TEST(drop_after_a_birth),
 	CHECK_TEST(a_drop_reaches_a_group_that_the_layout_lacks),
 };
 

@@ -106,7 +106,7 @@ test_it_has_all_parts() {
 		readelf -n "$PAXFS" | grep "Build ID: $(jq -r .build_id node-$i/settings.json)$"
 		grep "^paxfs_node_info{node=\"$i\"" node-$i/metrics.txt
 		grep "node $i listens on" node-$i/log.txt
-		sed -n '/on request/,$p' node-$i/stacks.txt | grep ' worker_main$'
+		sed -n '/on request/,$p' node-$i/stacks.txt | grep ' work_main$'
 	done
 	frame=$(sed -n '/stall of the log writer/,/^$/p' node-?/stacks.txt | grep -m1 ' take_and_write$' | grep -o '0x[^ ]*')
 	addr2line -fie "$PAXFS" "$frame" | grep take_and_write

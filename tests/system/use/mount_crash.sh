@@ -225,7 +225,7 @@ test_a_thread_outlives_its_server() {
 		hear ok poke a late
 		nodes STOP
 		echo lock a u >&5
-		await_receipt "$PLAYER"
+		until_true 10 has_waiting_thread "$old"
 		kill "-$signal" "$old"
 		until_true 10 has_other_server "$old"
 		until_true 10 has_waiting_thread "$old"

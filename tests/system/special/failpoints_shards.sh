@@ -28,7 +28,8 @@ amid_the_copy() {
 	pass_seconds 1
 }
 is_undone_at() { [[ $1 == *_abort || $1 == *_discard ]]; }
-leader() { px groups -o json | jq -e ".groups[$1].leader | select(. > 0)"; }
+note_leader() { px groups -o json | jq ".groups[$1].leader" | grep "^[1-9]" >"$T/leader"; }
+leader() { soon note_leader "$1" && cat "$T/leader"; } # it waits for the end of an election
 unleash() { rm -f "$T"/fp/*.fired; }
 
 new_store() { # one of its shards takes 10 s to move

@@ -46,7 +46,7 @@ tree() { # tree NAME: what is to be damaged
 	done
 	ln "$MNT/$1/links" "$MNT/$1/links2"
 	ln "$MNT/$1/none" "$MNT/$1/none2"
-	sync
+	sync -f "$MNT"
 }
 plant() { # plant NAME
 	damage links "/$1/links" 7

@@ -212,6 +212,19 @@ test_a_write_error_outlives_the_server() {
 # is answered, and a core dump waits for it.
 has_waiting_thread() { grep -qs '^State:.D' "/proc/$1"/task/*/status; }
 has_other_server() { [ "$(server_of "$ANCHOR")" -ne "$1" ]; }
+# The thread first opens the file. Without leases, that waits for the store too, so this tries again.
+stall_write_back() { # stall_write_back SERVER
+	for _ in {1..10}; do
+		hear ok lock a w
+		hear ok poke a "late$RANDOM"
+		nodes STOP
+		echo lock a u >&5
+		! until_true 2 has_waiting_thread "$1" || return 0
+		nodes CONT
+		answer_is ok
+	done
+	die "no thread has waited for its write-back"
+}
 test_a_thread_outlives_its_server() {
 	local old
 	ulimit -c 0
@@ -221,14 +234,9 @@ test_a_thread_outlives_its_server() {
 		old=$(server_of "$ANCHOR")
 		hear ok open a "$M/$signal"
 		hear ok write a 0 before
-		hear ok lock a w
-		hear ok poke a late
-		nodes STOP
-		echo lock a u >&5
-		until_true 10 has_waiting_thread "$old"
+		stall_write_back "$old"
 		kill "-$signal" "$old"
 		until_true 10 has_other_server "$old"
-		until_true 10 has_waiting_thread "$old"
 		nodes CONT
 		answer_is EIO
 		until_true 10 gone "$old"

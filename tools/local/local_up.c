@@ -379,6 +379,26 @@ static bool give_up_mount(struct local_run *u, const struct local_args *a, struc
 	return true;
 }
 
+/* A single node holds the mount in its own process, so one that runs without it has to start again.
+ * A mount process of its own first finds out whether that would be in vain. */
+static int try_mount_before_restart(struct local_run *u, struct msg *m)
+{
+	struct local_store *s = &u->store;
+	char *pid = local_store_pid_path(s, s->nodes[0].id);
+	pid_t runs = process_running(pid);
+	bool serves = runs && s->nodes[0].address[0] && !process_stopping(pid) && !process_frozen(runs);
+	int err;
+
+	mem_free(pid);
+	if (!serves || u->old_mount || !local_store_embedded(s))
+		return 0;
+	err = local_store_save(s, m); /* after a kill, the next run must know this mount */
+	if (!err)
+		err = start_mount(u, m);
+	take_back(u);
+	return err;
+}
+
 struct shape {
 	uint32_t level, groups; /* of data */
 };
@@ -475,7 +495,8 @@ static int up_locked(const char *data, const struct local_args *a)
 	int err = local_prepare(&u, data, a, &m), rc = cli_exit_code(err);
 
 	if (!err || give_up_mount(&u, a, &m)) {
-		rc = local_start_all(&u, &m);
+		err = a->mount_optional ? try_mount_before_restart(&u, &m) : 0;
+		rc = err ? cli_exit_code(err) : local_start_all(&u, &m);
 		if (rc != CLI_OK && give_up_mount(&u, a, &m))
 			rc = local_start_all(&u, &m);
 		u.interrupted = u.interrupted || process_interrupted();

@@ -39,6 +39,13 @@ mounts_as_advised() {
 	eval "$(sed -n 's/^  mount it *\(sudo \)\?//p' "$T/said")"
 	[ "$(cat "$MNT/greeting")" = hello ]
 }
+restarts_nothing() { # restarts_nothing LACK
+	local before
+	before=$(node_pid 1)
+	make_up "$1"
+	grep 'runs without a mount' "$T/said"
+	[ "$(node_pid 1)" = "$before" ] || die "node 1 was restarted"
+}
 down() { "$PAXFS" local down --data "$T/data"; }
 
 test_without_the_device() {
@@ -51,11 +58,16 @@ test_without_the_device() {
 	down
 	make_up with_forbidden_device
 	serves_keys 'cannot open /dev/fuse'
+	restarts_nothing without_device
+	make_up env
+	[ "$(cat "$MNT/greeting")" = hello ]
+	[ ! -e "$T/data/mount.pid" ]
 }
 lacks_the_right() { # lacks_the_right NODES
 	trap 'down; rm -r "$T/data"' EXIT
 	make_up without_right NODES="$1"
 	serves_keys 'cannot mount on'
+	restarts_nothing without_right
 	fails without_right
 	mounts_as_advised
 }

@@ -1,12 +1,12 @@
 #include "tests/lib/slow_disk.h"
 
 #include <errno.h>
-#include <fcntl.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/shm.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -19,18 +19,18 @@
 
 static struct slow_disk *disk;
 
-/* Before the constructor that runs a node. */
+/* Before the constructor that runs a node. A node inherits no descriptor, and only root could open
+ * one in /proc of a parent that holds keys. Linux keeps a removed segment until its last user ends. */
 __attribute__((constructor(101))) static void map_disk(void)
 {
 	const char *parents = getenv(VARIABLE);
-	int fd = parents ? (int)syscall(SYS_openat, AT_FDCWD, parents, O_RDWR)
-			 : memfd_create("slow disk", MFD_CLOEXEC);
-	char path[64];
+	int id = parents ? (int)strtol(parents, NULL, 10) : shmget(IPC_PRIVATE, sizeof(*disk), 0600);
+	char text[16];
 
-	CHECK(fd >= 0 && ftruncate(fd, sizeof(*disk)) == 0);
-	disk = mmap(NULL, sizeof(*disk), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
-	snprintf(path, sizeof(path), "/proc/%d/fd/%d", getpid(), fd);
-	CHECK(disk != MAP_FAILED && setenv(VARIABLE, path, 0) == 0);
+	disk = shmat(id, NULL, 0);
+	CHECK(shmctl(id, IPC_RMID, NULL) == 0 && (intptr_t)disk != -1);
+	snprintf(text, sizeof(text), "%d", id);
+	CHECK(setenv(VARIABLE, text, 0) == 0);
 }
 
 struct slow_disk *slow_disk_open(void)

@@ -318,8 +318,6 @@ static void local_story(struct kvf *f)
 	walk_user(NEIGHBOUR, false, of_users);
 	walk_user(OWNER, false, of_admins);
 	walk_user(OWNER, true, nothing);
-	if (geteuid() != 0)
-		return;
 	greed(f);
 	crowd(f);
 	greed_of_two(f);
@@ -449,7 +447,10 @@ static void local_users_are_users(void)
 	kv_node_config_default(&cfg);
 	cfg.has_owner = true;
 	cfg.owner = OWNER;
-	run(local_story, &cfg);
+	if (geteuid() == 0)
+		run(local_story, &cfg);
+	else
+		check_skip("needs root");
 }
 
 static void a_replay_does_nothing(void)

@@ -13,14 +13,17 @@
 
 static bool has_fs_id(const char *status, const char *field, uint32_t wanted)
 {
-	char *at = strstr(status, field);
+	const char *at = strstr(status, field);
 	unsigned long id = 0;
+	char *end;
 
 	if (!at)
 		return false;
 	at += strlen(field);
-	for (unsigned i = 0; i < ID_COUNT; i++)
-		id = strtoul(at, &at, 10);
+	for (unsigned i = 0; i < ID_COUNT; i++) {
+		id = strtoul(at, &end, 10);
+		at = end;
+	}
 	return id == wanted;
 }
 

@@ -129,8 +129,9 @@ test_json_of_names_that_are_not_utf8() {
 	done
 	! "$PAXFS" get "$odd" >/dev/full || die "get: what could not be written is no failure"
 }
-# Before its exec, the child is a shell with a handler for SIGINT of its own.
-catches_signals() { [ "/proc/$1/exe" -ef "$PAXFS" ] && grep -q '^SigCgt:.*[2367abef]$' "/proc/$1/status"; }
+# Before its exec, the child is a shell with a handler for SIGINT of its own. Only root may follow the `exe` of a
+# process that is not dumpable.
+catches_signals() { grep -q ^paxfs "/proc/$1/comm" && grep -q '^SigCgt:.*[2367abef]$' "/proc/$1/status"; }
 # ends SIGNAL STATUS COMMAND...: while it waits; standard input is open and says nothing
 ends() {
 	local signal=$1 status=$2 rc=0 begin p

@@ -146,7 +146,7 @@ ends() {
 	[ $rc -eq "$status" ] || die "$*: status $rc after SIG$signal, not $status: $(cat "$T/ends.out")"
 	[ $((${EPOCHREALTIME/./} - ${begin/./})) -lt 5000000 ] || die "$*: ended late after SIG$signal"
 }
-has_read_many_replies() { awk '$1 == "syscr:" { exit $2 < 300 }' "/proc/$1/io"; }
+has_awaited_many_replies() { awk '$1 == "voluntary_ctxt_switches:" { exit $2 < 500 }' "/proc/$1/status"; }
 test_signals_end_what_waits() {
 	use_store
 	mkfifo "$T/silent" "$T/fifo"
@@ -159,7 +159,7 @@ test_signals_end_what_waits() {
 	ends INT 130 watch s/k
 	ends INT 130 get s/k -e 127.0.0.1:1 -t 0
 	ends TERM 32 fsck -e 127.0.0.1:1 -t 0
-	READY=has_read_many_replies ends INT 0 bench -d 60 -k 9
+	READY=has_awaited_many_replies ends INT 0 bench -d 60 -k 9
 	[ "$("$PAXFS" get s/k)" = 1 ]
 }
 server_catches_signals() { catches_signals "$(server_of "$1")"; }

@@ -28,8 +28,6 @@ amid_the_copy() {
 	pass_seconds 1
 }
 is_undone_at() { [[ $1 == *_abort || $1 == *_discard ]]; }
-note_leader() { px groups -o json | jq ".groups[$1].leader" | grep "^[1-9]" >"$T/leader"; }
-leader() { soon note_leader "$1" && cat "$T/leader"; } # it waits for the end of an election
 unleash() { rm -f "$T"/fp/*.fired; }
 
 new_store() { # one of its shards takes 10 s to move
@@ -73,7 +71,7 @@ end_store() {
 # The mover's own steps happen on the source's leader only: it stands still while another leader dies.
 die_at() { # die_at POINT NODE SHARD SOURCE
 	local mover victim job
-	mover=$(leader "$4")
+	mover=$(leader_of "$4")
 	victim=$(pid_of "n$2")
 	if [[ $1 == apply_* ]] || [ "$2" = "$mover" ]; then
 		alive=("$2")
@@ -106,7 +104,7 @@ test_leaders_die() {
 			case $role in source) group=$source ;; target) group=$((3 - source)) ;; meta) group=0 ;; esac
 			echo "$point: the leader of $role dies"
 			unleash
-			die_at "$point" "$(leader "$group")" "$shard" "$source"
+			die_at "$point" "$(leader_of "$group")" "$shard" "$source"
 			soon all_answer
 			soon no_move
 			soon all_serving

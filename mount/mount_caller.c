@@ -12,8 +12,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "mount/cache/mount_pages.h"
 #include "mount/mount_status.h"
-#include "mount/pages/mount_pages.h"
 
 bool mount__proc_is_ours(void)
 {

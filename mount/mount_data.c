@@ -7,8 +7,8 @@
 
 #include "base/err.h"
 #include "base/u64.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/mount_calls.h"
-#include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
 #define WINDOW_GROWTH 8u /* of the part of a hole that SEEK_DATA writes back at a time */

@@ -5,10 +5,10 @@
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
-#include "mount/pages/mount_pages.h"
 
 /* Programs take EINTR from close for success, so only a fatal signal ends the wait. The kernel
  * reports just the first signal: from then on, the mount looks again and again. */

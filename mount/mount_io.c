@@ -4,9 +4,9 @@
 
 #include "base/err.h"
 #include "base/u64.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
-#include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
 /* Asynchronous writes share the kernel's background slots with the requests that a refresh waits

@@ -16,10 +16,10 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_takeover.h"
-#include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
 #define WHOLE_FILE_END ((uint64_t)INT64_MAX) /* what the kernel calls the end: OFFSET_MAX */

@@ -21,6 +21,7 @@
 #include "base/heap.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/handover/anchor_link.h"
 #include "mount/handover/mount_pause.h"
@@ -28,7 +29,6 @@
 #include "mount/mount_calls.h"
 #include "mount/mount_refusal.h"
 #include "mount/mount_type.h"
-#include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
 #ifndef PR_SET_IO_FLUSHER

@@ -2,8 +2,8 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/mount_calls.h"
-#include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
 static struct mount *mount_of(fuse_req_t req)

@@ -5,9 +5,9 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/fence/lineage.h"
 #include "mount/fence/mount_fence.h"
-#include "mount/pages/mount_pages.h"
 
 /* A server of 0.5.0 notes only a mark. Such a grant has the `fh` as its owner. */
 #define KIND_UNKNOWN 0u

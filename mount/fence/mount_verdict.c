@@ -6,10 +6,10 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/fence/lineage.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/mount_calls.h"
-#include "mount/pages/mount_pages.h"
 
 #define VERDICT_NS (100 * NS_PER_MS) /* too short for the kernel to use all pids up */
 #define NAMED_NS   (5 * NS_PER_S)

@@ -11,10 +11,10 @@
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/handover/anchor_link.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_takeover.h"
-#include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
 #define LOOK_NS	       NS_PER_MS

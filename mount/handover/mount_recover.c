@@ -8,10 +8,10 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
-#include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
 /* NOLINTNEXTLINE(bugprone-macro-parentheses): h is the name of a new variable */

@@ -5,11 +5,11 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_pause.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
-#include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
 #define CRC_BYTES 4u

@@ -5,11 +5,11 @@
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/handover/anchor_link.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_standby.h"
 #include "mount/mount_calls.h"
-#include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
 #define LOCK_AGAIN_NS (200 * NS_PER_US)

@@ -1,9 +1,9 @@
 /* What the kernel caches of a view. Every change of a view passes through this kernel, so its names
  * and attributes need no timeout. This file covers the changes that the kernel does not notice, the
- * commit, and the end. mount/pages keeps the pages. */
+ * commit, and the end. mount/cache keeps the pages. */
 #include <sys/uio.h>
 
-#include "mount/pages/mount_pages.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/views/mount_views.h"
 
 #define EXPIRE_ONLY 1u /* FUSE_EXPIRE_ONLY, from Linux 6.2 on */

@@ -16,8 +16,8 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/handover/handover_state.h"
-#include "mount/pages/mount_pages.h"
 
 #define RELEASE_NS	 NS_PER_S /* close(2) does not wait for its RELEASE, so a commit does */
 #define HURRY_AGAIN_NS	 (100 * NS_PER_MS)

@@ -1,6 +1,6 @@
 /* What the kernel knows: counted as it counts, in the order of use, freed when nothing keeps it. */
 #include "base/mem.h"
-#include "mount/pages/mount_pages.h"
+#include "mount/cache/mount_pages.h"
 #include "tests/lib/check.h"
 
 static struct mount_inodes *v;

@@ -5,8 +5,8 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/mount_internal.h"
-#include "mount/pages/mount_pages.h"
 #include "tests/lib/fiber_case.h"
 #include "tests/lib/wrap.h"
 

@@ -5,9 +5,9 @@
 
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
-#include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 #include "tests/lib/check.h"
 #include "tests/lib/wrap.h"

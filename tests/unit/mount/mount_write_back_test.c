@@ -1,5 +1,5 @@
 /* Which bytes of a dirty page go to the store. */
-#include "mount/pages/mount_pages.h"
+#include "mount/cache/mount_pages.h"
 #include "tests/lib/check.h"
 
 #define PAGE ((size_t)4096)

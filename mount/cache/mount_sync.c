@@ -20,9 +20,9 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
-#include "mount/pages/mount_pages.h"
 #include "mount/views/mount_views.h"
 
 #define OPEN_FLAGS (O_RDONLY | O_NONBLOCK) /* it must not wait for the holder of an F_SETLEASE */

@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "base/u64.h"
 #include "fs/handover/fs_handover.h"
-#include "mount/pages/mount_pages.h"
+#include "mount/cache/mount_pages.h"
 
 #define COPY_SIZE MOUNT_COPY_SIZE
 
@@ -85,7 +85,7 @@ uint32_t mount__copies_diff(struct mount_pages *p, uint64_t offset, struct slice
 	return count;
 }
 
-/* ---- the last page, which write-back zeroes beyond the kernel's size (README.md, rule 8) ---- */
+/* ---- the last page, which write-back zeroes beyond the kernel's size (PAGES.md, rule 8) ---- */
 
 static const uint8_t zeros[COPY_SIZE];
 

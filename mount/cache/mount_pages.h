@@ -1,4 +1,4 @@
-/* Keeps the kernel's pages and size of open files true (README.md). */
+/* Keeps the kernel's pages and size of open files true (PAGES.md). */
 #ifndef PAXFS_MOUNT_MOUNT_PAGES_H
 #define PAXFS_MOUNT_MOUNT_PAGES_H
 

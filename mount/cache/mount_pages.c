@@ -1,6 +1,6 @@
 /* What this mount knows about an open file: who uses its pages, which transfers run, and whether an
  * answer with attributes has to wait for a refresh. */
-#include "mount/pages/mount_pages.h"
+#include "mount/cache/mount_pages.h"
 
 #include <fcntl.h>
 #include <unistd.h>

@@ -15,7 +15,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"
-#include "mount/pages/mount_pages.h"
+#include "mount/cache/mount_pages.h"
 
 #define KEEP_AFTER_NS (25 * NS_PER_MS)
 #define KEEP_START_NS (250 * NS_PER_MS) /* callers wait so long for a watch; a group may be full */

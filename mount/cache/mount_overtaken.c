@@ -1,4 +1,4 @@
-/* Buffered writes that a fill has overtaken (README.md, rule 6).
+/* Buffered writes that a fill has overtaken (PAGES.md, rule 6).
  *
  *     writer:  GETXATTR     copies into a page, unlocks it                      WRITE
  *     others:                                      drop the page, fill a new one
@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "mount/pages/mount_pages.h"
+#include "mount/cache/mount_pages.h"
 
 #define LOOK_NS	   (2 * NS_PER_MS)
 #define LOOKS_IDLE 10u /* in a row: then the drop waits for a page that the writer has locked */

@@ -8,8 +8,8 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/u64.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/handover/mount_pause.h"
-#include "mount/pages/mount_pages.h"
 
 #define DRAIN_TURNS 16u /* of the loop: enough for the requests that were queued before */
 

@@ -14,7 +14,7 @@
 
 #include "base/stack_signal.h"
 #include "base/u64.h"
-#include "mount/pages/mount_pages.h"
+#include "mount/cache/mount_pages.h"
 
 #define STAT_TRIES	32u    /* the kernel ignores an answer that another one overtook */
 #define RAISING		(1ull << 63) /* in raise_to: the notification is under way */
@@ -77,7 +77,7 @@ void mount__size_grow(struct mount_pages *p, uint64_t size)
 	mount__pages_settle(p);
 }
 
-/* ---- keeping buffered writes and cuts apart (README.md, rule 9) ---- */
+/* ---- keeping buffered writes and cuts apart (PAGES.md, rule 9) ---- */
 
 /* Returns when the last writer sleeps or has got on, and the mount has no request that it waits
  * for. */

@@ -1,4 +1,4 @@
-/* The threads whose system call must get on before a file's size rises (README.md, rule 2).
+/* The threads whose system call must get on before a file's size rises (PAGES.md, rule 2).
  *
  * A read takes a page, and looks at the size after that, without sleeping in between. If it holds the
  * dropped last page, a larger size would show it the padding as data. Likewise, a thread sets the
@@ -19,8 +19,8 @@
 
 #include "base/mem.h"
 #include "base/u64.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/handover/mount_saved.h"
-#include "mount/pages/mount_pages.h"
 
 #define PAUSE_NS     50000  /* between two looks at a thread */
 #define BLOCKED_NS   (2 * NS_PER_MS) /* between two checks whether a look blocks */

@@ -14,7 +14,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "mount/pages/mount_pages.h"
+#include "mount/cache/mount_pages.h"
 
 #define POLL_NS	   NS_PER_MS /* between two sweeps while an answer waits */
 #define MOVED_S	   10u	     /* a directory that has moved gets no timeout for so long */

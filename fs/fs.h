@@ -424,6 +424,8 @@ enum fs_lock_mode { FS_LOCK_NONE = 0, FS_LOCK_SHARED = 1, FS_LOCK_EXCLUSIVE = 2 
 struct fs_lock {
 	uint8_t kind, mode;
 	bool no_cycle; /* a wait for it is never ended with ERR_DEADLOCK (open file description locks) */
+	/* Not 0: a close may be about to release it. A call sets it to save fs_file_closing a write. */
+	uint8_t notice;
 	uint32_t pid;
 	uint64_t start, end; /* bytes, @end included; flock: 0 and UINT64_MAX */
 	uint64_t owner;	     /* as the kernel names it: means something within the session */
@@ -456,6 +458,9 @@ int fs_lock_release(struct fs *fs, fs_ino ino, uint8_t kind, uint64_t owner);
 /* fs_lock_set and fs_lock_get, through an open file: it is told when the lock is lost. */
 int fs_file_lock(struct fs_file *f, const struct fs_lock *want, struct fs_lock_wait *w);
 int fs_file_lock_get(struct fs_file *f, const struct fs_lock *want, struct fs_lock *found);
+/* Before close(2) returns, if the release of the file's locks may follow it. Calls of other mounts
+ * then wait for that release instead of failing. Waits at most 1 s for the store. */
+void fs_file_closing(struct fs_file *f);
 /* The strongest mode that the owner of @want holds anywhere in its range. From memory. */
 uint8_t fs_file_lock_held(struct fs_file *f, const struct fs_lock *want);
 

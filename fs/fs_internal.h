@@ -216,6 +216,7 @@ struct fs {
 		uint64_t queued_changes; /* by programs, under claims */
 		uint32_t writes;	 /* transactions in flight */
 		uint32_t renewals;	 /* fibers that hold orphans for a new session */
+		bool expected;		 /* see fs_expect_pause */
 		bool paused;		 /* further writes wait */
 		bool unproven;		 /* the predecessor's session is not renewed yet */
 		struct fiber_cond resumed;

@@ -174,6 +174,7 @@ struct mount {
 	struct { /* mount_pause.c */
 		struct fiber_group fiber; /* one, or none */
 		TAILQ_HEAD(, mount_request) parked;
+		uint64_t awaited_ns; /* not 0: it serves until the calls from before have ended */
 		bool parking, force;
 	} pause;
 

@@ -15,6 +15,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/dentries/mount_dentries.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/views/mount_views.h"
@@ -93,6 +94,7 @@ void mount__opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	d->names_control = fi->flags == O_RDONLY && ino == mt->top && !mount__view();
 	fi->fh = mount__handle_new(mount__request(), HANDOVER_DIR, node, fi->flags, d);
 	fi->cache_readdir = 0;
+	mount__dir_locks_watch(mt);
 	if (fuse_reply_open(req, fi) != 0)
 		dir_close(mt, fi->fh); /* the caller is gone: nobody will release it */
 }

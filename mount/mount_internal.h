@@ -83,6 +83,8 @@ enum mount_pool {
 	MOUNT_POOL_REPLIES,
 	MOUNT_POOL_WRITES, /* such a write waits for them */
 	MOUNT_POOL_PROC,   /* they wait for processes in exec */
+	MOUNT_POOL_WALKS,  /* they wait for locks of directories */
+	MOUNT_POOL_SEARCHES, /* of all processes; they wait as MOUNT_POOL_PROC does */
 	MOUNT_POOLS
 };
 
@@ -117,6 +119,7 @@ struct mount {
 	struct loop_signal *signals[4];
 	struct mount_inval *pools[MOUNT_POOLS];
 	struct mount_inodes *inodes;
+	struct mount_dentries *dentries; /* mount_dentries.h */
 	struct mount_forget *forget; /* mount_forget.c */
 	struct mount_lock_user *lock_users; /* mount_locks.c */
 	struct mount_fence *fence;	    /* mount_fence.h */

@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/dentries/mount_dentries.h"
 #include "mount/handover/mount_pause.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
@@ -195,7 +196,7 @@ static void request_main(void *arg)
 	switch (mount__route(r, &errnum)) {
 	case ROUTE_OPS: run_operation(r); break;
 	case ROUTE_CONTROL: mount__control_serve(r); break;
-	case ROUTE_REFUSED: mount__reply_errno(r, errnum); break;
+	case ROUTE_REFUSED: mount__reply_errno(r, mount__errno_sparing(r, errnum)); break;
 	}
 	request_done(r);
 }

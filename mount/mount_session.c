@@ -22,6 +22,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "mount/cache/mount_pages.h"
+#include "mount/dentries/mount_dentries.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/handover/anchor_link.h"
 #include "mount/handover/mount_pause.h"
@@ -82,6 +83,7 @@ static void drain_main(void *arg)
 	mount__pages_stop(mt, mt->fs);
 	mount__digest_stop(mt);
 	mount__full_stop(mt);
+	mount__dentries_stop(mt);
 	mount__names_stop(mt);
 	close_fs(mt);
 	kv_client_close(mt->client);
@@ -234,6 +236,7 @@ int mount__session_serve(struct mount *mt)
 
 	fs_statfs_ask(mt->fs);
 	mount__queue_listen(mt);
+	mount__dir_locks_watch(mt);
 	if (fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK) == 0)
 		err = loop_poll_new(mt->loop, fd, mount__requests_read, mt, &mt->poll);
 	return err ? cannot_serve(mt, err) : 0;
@@ -414,6 +417,7 @@ static void release(struct mount *mt)
 	handover_state_free(mt->state);
 	mount__inodes_free(mt->inodes);
 	mount__locks_free(mt);
+	mount__dentries_free(mt);
 	mem_free(mt->views);
 	mem_free(mt);
 }
@@ -434,6 +438,7 @@ int mount_run(const struct mount_config *cfg, bool handle_signals,
 	mt->inodes = mount__inodes_new();
 	mount__requests_init(mt);
 	mount__fence_new(mt);
+	mount__dentries_new(mt);
 	/* memory pressure must not wait for writes that this process has to carry out */
 	(void)prctl(PR_SET_IO_FLUSHER, 1, 0, 0, 0);
 	if (!err)

@@ -61,6 +61,7 @@ choose_stores() {
 	kv/node/transfer) sim=(--patches) ;;
 	csi*) system=(csi_node csi_handover) ;;
 	libpaxfs) system=(library) ;;
+	mount/dentries) system=(dentries) ;;
 	mount/fence) system=(lost_locks) ;;
 	mount/handover) system=(mount_upgrade mount_crash anchor) ;;
 	mount/views | tools/txn) system=(txn) ;;

@@ -73,6 +73,15 @@ static int step_up(struct fs_op *op, fs_ino *dir, struct buf *path)
 	return path->len < PATH_BYTES_MAX ? 0 : ERR_STALE;
 }
 
+bool fs_dir_seems_renamed(const struct fs *fs, fs_ino dir, struct slice name)
+{
+	struct fs_inode rec;
+	struct fs_name n;
+
+	return fs__hint_inode(fs, dir, &rec) && fs__name_init(fs, rec.parent, name, &n) == 0 &&
+	       n.hash != rec.name_hash;
+}
+
 int fs_dir_path(struct fs *fs, fs_ino dir, struct buf *out)
 {
 	struct fs_op op;

@@ -14,6 +14,8 @@ int fs_getattr_short(struct fs *fs, fs_ino ino, struct fs_attr *a);
 /* Replaces @out by the present one of @dir: "/a/b" without a NUL, or nothing for the root. It is
  * not atomic. ERR_STALE: the directory is removed. */
 int fs_dir_path(struct fs *fs, fs_ino dir, struct buf *out);
+/* From memory, by the last record of @dir that a call has seen: has it another name than @name? */
+bool fs_dir_seems_renamed(const struct fs *fs, fs_ino dir, struct slice name);
 
 uint64_t fs_fingerprint(const struct fs *fs, fs_ino ino); /* a hash that differs between stores */
 

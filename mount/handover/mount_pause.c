@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "mount/cache/mount_pages.h"
+#include "mount/dentries/mount_dentries.h"
 #include "mount/handover/anchor_link.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_takeover.h"
@@ -189,6 +190,8 @@ static const char *unfinished(struct mount *mt)
 	if (mount__channels_busy(mt) || !TAILQ_EMPTY(&mt->views->all) ||
 	    !TAILQ_EMPTY(&mt->views->snapshots.dropped))
 		return "a transaction or a deleted snapshot is still in use: see `paxfs status`";
+	if (mt->dentries->followers.count > 0)
+		return "the search for a moved directory does not end: see `paxfs status`";
 	if (LIST_FIRST(&mt->queue.sockets) != mt->queue.listener)
 		return "a command is unmounting it";
 	mount__attrs_expire_all(mt);

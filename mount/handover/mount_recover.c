@@ -87,6 +87,12 @@ void mount__recover_survey(struct mount *mt)
 	}
 }
 
+/* After EIO from a LOOKUP, the kernel would detach all that is mounted below the name. */
+static int failure_of(const struct fuse_in_header *in)
+{
+	return in->opcode == FUSE_LOOKUP ? ENOMEM : EIO;
+}
+
 void mount__recover_fail_calls(struct mount *mt, bool all)
 {
 	for (unsigned i = 0; all && i < MOUNT_REQUESTS_PER_POLL && mount__slot_receive(mt); i++)
@@ -98,7 +104,7 @@ void mount__recover_fail_calls(struct mount *mt, bool all)
 		if (in->unique == 0 || releases(in) || !(all || mount__caller_is_killed(&r)))
 			continue;
 		if (is_awaited(mt, in))
-			mount__reply_errno(&r, EIO);
+			mount__reply_errno(&r, failure_of(in));
 		mount__slot_free(mt, i);
 	}
 }
@@ -135,7 +141,10 @@ static void answer_requests(struct mount *mt, struct losses *lost)
 			continue;
 		}
 		lost->calls += !releases(in);
-		mount__reply_errno(&r, releases(in) ? 0 : in->nodeid >= NODE_PRIVATE ? ESTALE : EIO);
+		if (releases(in))
+			mount__reply_errno(&r, 0);
+		else
+			mount__reply_errno(&r, in->nodeid >= NODE_PRIVATE ? ESTALE : failure_of(in));
 		mount__slot_free(mt, i);
 	}
 }

@@ -4,6 +4,7 @@
 #include <sys/uio.h>
 
 #include "mount/cache/mount_pages.h"
+#include "mount/dentries/mount_dentries.h"
 #include "mount/views/mount_views.h"
 
 #define EXPIRE_ONLY 1u /* FUSE_EXPIRE_ONLY, from Linux 6.2 on */
@@ -95,12 +96,27 @@ static fs_ino ino_at(const struct buf *inos, size_t at)
 	return ino;
 }
 
+/* The call that noted a name may have failed, or a later one may have undone it. */
+static void names_to_expire(const struct mount_view *v, struct buf *out)
+{
+	for (size_t at = 0, len; at < v->unnamed.len; at += len) {
+		struct mount_name n = {ino_at(&v->unnamed, at),
+				       (const char *)v->unnamed.data + at + sizeof(fs_ino)};
+
+		len = sizeof(fs_ino) + strlen(n.name) + 1;
+		if (!v->mount->stopping && !mount__dentry_needs_sparing(v->mount, n))
+			buf_add(out, v->unnamed.data + at, len);
+	}
+	buf_must(out);
+}
+
 /* A view changes only inodes that it has shown to the kernel. A live file that is not open gets its
  * refresh when it is opened. */
 void mount__view_refresh_live(struct mount_view *v)
 {
 	struct mount *mt = v->mount;
-	struct notice n = {.names = buf_slice(&v->unnamed), .name_flags = EXPIRE_ONLY, .offset = -1};
+	struct notice n = {.name_flags = EXPIRE_ONLY, .offset = -1};
+	struct buf names = BUF_INIT;
 
 	for (size_t at = 0; at < v->seen.len && !mt->stopping; at += sizeof(fs_ino)) {
 		struct mount_pages *p = mount__pages_of(mt, ino_at(&v->seen, at));
@@ -113,9 +129,12 @@ void mount__view_refresh_live(struct mount_view *v)
 		(void)mount__pages_refresh(mt, ino_at(&v->seen, at));
 		mount__view_pause(1 + at / sizeof(fs_ino));
 	}
+	names_to_expire(v, &names);
+	n.names = buf_slice(&names);
 	if (mt->cfg->options->attr_timeout_ns > 0 || mt->cfg->options->cache_close)
 		n.ids = buf_slice(&v->seen);
 	tell_kernel(mt, n);
+	buf_release(&names);
 }
 
 /* Without the view's name, the kernel frees all that nobody uses. The rest loses its pages and

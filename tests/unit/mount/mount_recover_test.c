@@ -166,7 +166,7 @@ static void a_request_runs_again_only_once(void)
 	for (const uint32_t *opcode = harmless; *opcode; opcode++) {
 		in_flight(*opcode);
 		CHECK_INT_EQ(crash(), RUNS_AGAIN);
-		CHECK_INT_EQ(crash(), EIO);
+		CHECK_INT_EQ(crash(), *opcode == FUSE_LOOKUP ? ENOMEM : EIO);
 	}
 }
 
@@ -181,7 +181,7 @@ static void a_close_that_has_taken_an_error_fails(void)
 static void a_request_longer_than_its_slot_fails(void)
 {
 	in_flight(FUSE_LOOKUP)->len++;
-	CHECK_INT_EQ(crash(), EIO);
+	CHECK_INT_EQ(crash(), ENOMEM);
 }
 
 static void a_change_in_a_transaction_is_stale(void)

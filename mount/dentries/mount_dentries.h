@@ -1,0 +1,78 @@
+/* Keeps the kernel's tree of names right, as far as FUSE allows (README.md). All names are borrowed. */
+#ifndef PAXFS_MOUNT_DENTRIES_MOUNT_DENTRIES_H
+#define PAXFS_MOUNT_DENTRIES_MOUNT_DENTRIES_H
+
+#include "mount/mount_internal.h"
+
+/* Where the kernel has a directory of the live tree. */
+struct mount_dentry {
+	fs_ino ino;
+	fs_ino parent;		     /* 0: unknown */
+	char *key;		     /* owned: the parent's number, the name, NUL. NULL: unknown */
+	struct mount_follow *follow; /* or NULL */
+	uint64_t retry_ns;	     /* after a follow has failed */
+	UT_hash_handle hh, by_name;
+};
+
+struct mount_dentries {
+	struct mount *mount;
+	struct mount_dentry *table, *names;
+	LIST_HEAD(, mount_follow) follows;
+	struct fiber_group followers;
+	struct fiber_cond progress; /* of any follow */
+	struct {		    /* mount_dir_locks.c */
+		struct env_timer timer;
+		struct fiber_group reader;
+		uint64_t pause_ns, read_ns;
+		struct buf reported; /* st_ino of each directory that was locked at the last look */
+	} locks;
+};
+
+/* ---- mount_dentries.c: none of these waits, except the first two ---- */
+
+void mount__dentries_stop(struct mount *mt); /* from the drainer, after the last request */
+/* After a commit: would FUSE_EXPIRE_ONLY make this kernel drop a directory that still has the name? */
+bool mount__dentry_needs_sparing(struct mount *mt, struct mount_name at);
+void mount__dentries_new(struct mount *mt);
+void mount__dentries_free(struct mount *mt);
+/* Right before LOOKUP or MKDIR answers with @err, or with @a. */
+void mount__dentry_answer(struct mount *mt, struct mount_name at, int err, const struct fs_attr *a);
+/* Right before the answer to a successful RENAME; or to RMDIR, with a zeroed @to. */
+void mount__dentry_moved(struct mount *mt, struct mount_name from, struct mount_name to, bool exchange);
+void mount__dentry_forget(struct mount *mt, fs_ino ino);
+struct mount_dentry *mount__dentry_get(struct mount *mt, fs_ino ino); /* lasts until the next wait */
+void mount__dentry_unname(struct mount *mt, struct mount_dentry *d);  /* takes NULL */
+bool mount__dentry_is_right(struct mount *mt, const struct mount_dentry *d, const struct fs_attr *a);
+
+/* ---- mount_follow.c ---- */
+
+/* Before GETATTR answers with @a. True: it has waited, so @a is old. */
+bool mount__follow_move(fuse_req_t req, const struct fs_attr *a);
+void mount__follow_before_lookup(fuse_req_t req);		   /* may wait */
+void mount__follow_drop(struct mount *mt, struct mount_dentry *d); /* this LOOKUP's answer drops it */
+void mount__follow_cancel(struct mount_follow *f);		   /* takes NULL */
+
+/* ---- mount_walk.c ---- */
+
+struct mount_walk { /* the job's rules say when it is freed */
+	struct mount_job job;
+	_Atomic pid_t walker; /* its thread while it walks, else 0 */
+	int errnum;
+	char path[];
+};
+/* Has a thread look up each name of @path, which starts at the mount's root. */
+struct mount_walk *mount__walk_start(struct mount *mt, struct slice path);
+bool mount__walk_is_blocked(const struct mount_walk *w); /* by a lock of the kernel */
+
+/* ---- mount_in_use.c: both wait, in the fiber of @r ---- */
+
+/* Would a mount or a process suffer if the kernel dropped a dentry of this name? True in doubt. */
+bool mount__name_in_use(const struct mount_request *r, const char *name);
+/* Returns @errnum; or another errno, if @errnum would drop a name that is in use and not stale. */
+int mount__errno_sparing(const struct mount_request *r, int errnum);
+
+/* ---- mount_dir_locks.c ---- */
+
+void mount__dir_locks_watch(struct mount *mt); /* a directory may be open now */
+
+#endif

@@ -269,6 +269,7 @@ void fs__reap_encode(uint8_t out[FS_REAP_SIZE], const struct fs_reap *in)
 	memset(out, 0, FS_REAP_SIZE);
 	out[0] = in->what;
 	out[1] = in->asked;
+	out[2] = in->linkable;
 	le32_put(out + 4, in->renewals);
 	le64_put(out + 8, in->session);
 	le64_put(out + 16, in->since_ns);
@@ -280,6 +281,7 @@ int fs__reap_decode(struct slice value, struct fs_reap *out)
 		return ERR_CORRUPT;
 	*out = (struct fs_reap){.what = value.p[0],
 				.asked = value.p[1] != 0,
+				.linkable = value.p[2] != 0,
 				.renewals = le32_get(value.p + 4),
 				.session = le64_get(value.p + 8),
 				.since_ns = le64_get(value.p + 16)};

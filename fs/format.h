@@ -188,12 +188,14 @@ int fs__dentry_decode(struct slice value, struct fs_dentry *out); /* ERR_CORRUPT
 #define FS_REAP_SIZE 24u
 #define FS_F_SINCE   ((struct txn_field){.offset = 16, .width = 8, .commutes = true})
 #define FS_F_ASKED    ((struct txn_field){.offset = 1, .width = 1})
+#define FS_F_LINKABLE ((struct txn_field){.offset = 2, .width = 1})
 #define FS_F_RENEWALS ((struct txn_field){.offset = 4, .width = 4})
 #define FS_F_REAPER   ((struct txn_field){.offset = 8, .width = 8}) /* session */
 
 struct fs_reap {
 	uint8_t what;
 	bool asked; /* an orphan: only H records keep it */
+	bool linkable; /* an orphan that has never had a name, and may get one */
 	uint32_t renewals; /* +1 with each H that came after that */
 	uint64_t session, since_ns;
 };

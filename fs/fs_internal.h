@@ -86,6 +86,7 @@ struct fs_node {
 	bool busy;	/* its last name may be going: opens wait */
 	bool orphan;	/* made here; nobody was asked for it yet: that comes at the last close */
 	bool held;	/* made elsewhere: there is, or will be, an H record of this mount */
+	bool pinned;	/* see fs_pin; it has a reference */
 	struct fs_inode seen; /* last record seen; a hint */
 	uint64_t looks; /* how often it was seen, and not just supposed to be so after a write */
 	uint64_t writes;		   /* see fs_writes_here */

@@ -279,6 +279,7 @@ void fs_close(struct fs *fs)
 		fs_file_close(f);
 		fs->abandoned = fs->abandoned || fiber_interrupted();
 	}
+	hold__unpin_all(fs);
 	lock__drop_all(fs);
 	fs->closing = true;
 	wake_sleepers(fs, false);

@@ -145,9 +145,8 @@ static int reap_remains(struct fs *fs, fs_ino ino)
 
 /* 1: there is no G record, or no reason for it any more. */
 static int look_at_orphan(struct fs *fs, fs_ino ino, struct fs_inode *rec, bool *present,
-			  uint32_t *renewals)
+			  struct fs_reap *g)
 {
-	struct fs_reap g;
 	struct fs_key k;
 	struct fs_op op;
 	int err;
@@ -161,9 +160,8 @@ static int look_at_orphan(struct fs *fs, fs_ino ino, struct fs_inode *rec, bool 
 	if (!err && fs__op_value(&op, 0)->status == ERR_NOT_FOUND)
 		err = 1;
 	if (!err)
-		err = fs__reap_decode(fs__op_value(&op, 0)->value, &g);
+		err = fs__reap_decode(fs__op_value(&op, 0)->value, g);
 	if (!err) {
-		*renewals = g.renewals;
 		err = fs__op_value(&op, 1)->status;
 		if (!err)
 			err = fs__inode_decode(fs__op_value(&op, 1)->value, rec);
@@ -194,14 +192,14 @@ static int reap_inode(struct fs *fs, fs_ino ino)
 	struct fs_inode rec = {.data_id = ino};
 	struct fs_op op;
 	uint64_t drops = fs->claims ? fs->claims->queue.drops : 0;
-	uint32_t renewals = 0;
+	struct fs_reap g = {0};
 	bool present = false;
 	int err;
 
 	fs__op_begin(&op, fs);
 	for (;;) {
-		err = look_at_orphan(fs, ino, &rec, &present, &renewals);
-		if (!err && present && rec.nlink == 0 && renewals > 0)
+		err = look_at_orphan(fs, ino, &rec, &present, &g);
+		if (!err && present && rec.nlink == 0 && g.renewals > 0)
 			err = look_at_renewed(fs, ino);
 		if (err || !present)
 			break;
@@ -210,10 +208,10 @@ static int reap_inode(struct fs *fs, fs_ino ino)
 			err = err ? err : 1;
 			break;
 		}
-		err = delete_orphan(&op, ino, &rec, renewals);
+		err = delete_orphan(&op, ino, &rec, g.renewals);
 		if (err == ERR_ELSEWHERE) { /* not all in one group after all */
 			rec.xattrs = true;
-			err = delete_orphan(&op, ino, &rec, renewals);
+			err = delete_orphan(&op, ino, &rec, g.renewals);
 		}
 		if (!err) {
 			fs__hint_inode_drop(fs, ino);
@@ -398,10 +396,12 @@ void fs__reap_handed(struct fs *fs, uint64_t object, enum fs_reap_what what)
 static int look_whether_orphan(struct fs *fs, fs_ino ino)
 {
 	struct fs_inode rec;
-	uint32_t renewals;
+	struct fs_reap g = {0};
 	bool present = false;
-	int err = look_at_orphan(fs, ino, &rec, &present, &renewals);
+	int err = look_at_orphan(fs, ino, &rec, &present, &g);
 
+	if (!err && g.linkable) /* a link may still be on its way */
+		err = hold__forbid_naming(fs, ino);
 	return err < 0 ? err : err == 0 && present && rec.nlink == 0;
 }
 

@@ -53,6 +53,15 @@ static void discard(struct net *n, uint64_t id)
 	HASH_ADD(hh, n->discarded, id, sizeof(d->id), d);
 }
 
+/* Its G record frees nothing. */
+static bool makes_tmpfile(const struct txn_mini *m)
+{
+	const struct txn_mut *last = &m->muts[m->mut_count - 1];
+
+	return key_kind(last->key) == FS_KIND_REAP && last->kind == TXN_SET &&
+	       last->field.offset == FS_F_LINKABLE.offset;
+}
+
 static int weigh_object(struct net *n, const struct txn_mut *u, const struct fs_key_parts *g,
 			struct balance *b)
 {
@@ -67,6 +76,8 @@ static int weigh_object(struct net *n, const struct txn_mut *u, const struct fs_
 		const struct fs_node *node = fs__node_find(n->fs, g->number);
 
 		if (node && node->opens > 0) /* it goes on counting */
+			return 0;
+		if (makes_tmpfile(n->m))
 			return 0;
 		discard(n, id_of(g->number, false));
 		err = fs__weigh_inode(n->fs, g->number, &b->freed, &data_id);

@@ -2,6 +2,7 @@
 #include "fs/volume.h"
 
 #include "base/u64.h"
+#include "fs/hold/hold.h"
 #include "fs/quota.h"
 
 #define FRESH_NS    (KV_VOLUMES_NS / 2) /* then a mount asks again, */
@@ -9,6 +10,10 @@
 #define STATFS_NS   (10 * NS_PER_MS)	/* statfs asks sooner */
 #define NEAR_PART   8u			/* the last such part of a quota is near it, */
 #define NEAR_INODES 16384u		/* but at most so many, or FS_PENDING_BYTES_MAX */
+#define FULL_PART   100u		/* within such a part of a quota, df shows 100 % */
+#define FREED_NS    (100 * NS_PER_MS)	/* between two looks for freed space */
+#define VAIN_MAX    3u			/* after so many waits that left a volume full, */
+#define VAIN_NS	    (10 * NS_PER_S)	/* statfs does not wait for so long */
 #define DEPTH_MAX   65536u		/* a longer way up is a loop */
 
 _Static_assert(FRESH_NS + KV_VOLUMES_NS < STALE_NS, "new figures come while the old ones count");
@@ -116,6 +121,9 @@ struct fs_gauge { /* of one volume */
 	struct volume_size sent;  /* by this mount, and perhaps not in `used` yet; it fades */
 	uint64_t asked_ns, at_ns; /* 0: never */
 	bool asking;
+	bool shown_full; /* by the last statfs: a long `rm -r` may have freed only a part by now */
+	uint32_t vain_waits;
+	uint64_t vain_ns; /* the end of the last one */
 	struct fs_grace grace;
 };
 
@@ -193,9 +201,56 @@ bool fs__volume_is_short(struct fs *fs, uint32_t id)
 	       is_near(g->quota.inodes, g->used.inodes + g->sent.inodes, NEAR_INODES);
 }
 
+static bool is_full(const struct fs_gauge *g)
+{
+	return is_near(g->quota.bytes, g->used.bytes, g->quota.bytes / FULL_PART) ||
+	       is_near(g->quota.inodes, g->used.inodes, g->quota.inodes / FULL_PART);
+}
+
+/* Has the controller seen all that this mount has deleted? */
+static bool is_settled(struct fs *fs, uint32_t id, uint64_t deadline_ns)
+{
+	const struct fs_gauge *g = gauge_of(fs, id);
+	struct kv_volumes *all;
+	bool settled;
+
+	if (is_full(g) || hold__backlog(fs) + fs->reap.running > 0)
+		return false;
+	all = mem_must_alloc(sizeof(*all));
+	settled = kv_volumes_sum_once(fs->b.client, deadline_ns, all) == 0 &&
+		  g->used.bytes <= all->of[id - VOLUME_FIRST].used.bytes;
+	mem_free(all);
+	return settled;
+}
+
+/* Waits for deleted files as long as a refused write would. sync(2) cannot do that, because most
+ * kernels do not pass it on. */
+static int await_freed(struct fs *fs, uint32_t id)
+{
+	struct fs_gauge *g = gauge_of(fs, id);
+	uint64_t now = env_mono_ns(fs->b.env), end_ns = now;
+	int err;
+
+	if (!is_full(g))
+		g->vain_waits = 0;
+	if ((is_full(g) || g->shown_full) && (g->vain_waits < VAIN_MAX || now > g->vain_ns + VAIN_NS))
+		end_ns += kv_volume_freeing_ns(fs->b.client, id);
+	if (end_ns == now)
+		return 0;
+	do {
+		err = fiber_sleep(FREED_NS);
+		if (!err)
+			err = refresh(fs, id, KV_VOLUMES_NS);
+		now = env_mono_ns(fs->b.env);
+	} while (!err && now < end_ns && !is_settled(fs, id, end_ns));
+	g->vain_waits = is_full(g) ? g->vain_waits + 1 : 0;
+	g->vain_ns = now;
+	return err;
+}
+
 int fs_statfs_at(struct fs *fs, fs_ino ino, struct fs_statfs *out)
 {
-	const struct fs_gauge *g;
+	struct fs_gauge *g;
 	uint64_t used;
 	bool silent;
 	int err = fs_statfs(fs, out);
@@ -208,6 +263,9 @@ int fs_statfs_at(struct fs *fs, fs_ino ino, struct fs_statfs *out)
 	if ((!g->at_ns || (!silent && env_mono_ns(fs->b.env) > g->at_ns + STATFS_NS)) &&
 	    refresh(fs, volume_of(ino), g->at_ns ? KV_VOLUMES_NS : STALE_NS) == ERR_INTERRUPTED)
 		return ERR_INTERRUPTED;
+	if (!silent && await_freed(fs, volume_of(ino)) == ERR_INTERRUPTED)
+		return ERR_INTERRUPTED;
+	g->shown_full = is_full(g);
 	if (!g->used.inodes)
 		return 0;
 	used = (g->used.bytes + out->block_size - 1) / out->block_size;

@@ -8,6 +8,7 @@
 #include "mount/cache/mount_pages.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/mount_calls.h"
+#include "mount/mount_pins.h"
 #include "mount/views/mount_views.h"
 
 /* The one line that says what the end of a session has cost. */
@@ -121,7 +122,11 @@ int mount__connect(struct mount *mt, bool session)
 	o.cache_fsync = mount_options_claims(mt->cfg->options) && !o.observer;
 	fs_backend_kv(&mt->backend, mt->client, loop_env(mt->loop), loop_fibers(mt->loop));
 	err = o.cache_fsync && session ? check_level(mt) : 0;
-	return err ? err : fs_open(&mt->backend, &o, &mt->fs, mt->msg);
+	if (!err)
+		err = fs_open(&mt->backend, &o, &mt->fs, mt->msg);
+	if (!err)
+		fs_pins_enable(mt->fs, mount__pinned);
+	return err;
 }
 
 int mount__connect_first(struct mount *mt)

@@ -33,14 +33,15 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "mount/mount_internal.h"
+#include "mount/mount_pins.h"
 
 #define NOTIFY_PRUNE	  9 /* FUSE_NOTIFY_PRUNE of <linux/fuse.h> */
 #define PRUNE_MINOR	  45u
-#define BATCH_MAX	  4096u
+#define BATCH_MAX	  MOUNT_FORGET_MAX
 #define PAUSE_MIN_NS	  (10 * NS_PER_MS)
 #define PAUSE_MAX_NS	  (1 * NS_PER_S)
 #define SPARE_PART	  16u /* 1/16 of the limit is freed, so that asking is rare */
@@ -159,6 +160,25 @@ void mount__forget_check(struct mount_forget *f)
 {
 	if (f && !f->asking && !f->pause.armed && !f->stopped && too_many(f))
 		ask(f);
+}
+
+enum mount_forget_state mount__forget_state(const struct mount_forget *f)
+{
+	if (f->asking || f->stopped)
+		return FORGET_BUSY;
+	if (f->prune)
+		return FORGET_PRUNES;
+	return f->error ? FORGET_REFUSES : FORGET_REMOUNTS;
+}
+
+void mount__forget_these(struct mount_forget *f, const fs_ino *inos, uint32_t count)
+{
+	CHECK(mount__forget_state(f) != FORGET_BUSY && count <= BATCH_MAX);
+	env_timer_cancel(loop_env(f->mount->loop), &f->pause);
+	memcpy(f->list, inos, count * sizeof(*inos));
+	f->count = count;
+	f->asking = true;
+	mount__inval_run(f->mount->pools[MOUNT_POOL_NOTICES], ask_kernel, asked, f);
 }
 
 void mount__forget_new(struct mount *mt, unsigned kernel_minor)

@@ -125,6 +125,11 @@ struct mount {
 	struct mount_fence *fence;	    /* mount_fence.h */
 	struct mount_root root;
 	struct mount_metrics metrics;
+	struct { /* mount_pins.c */
+		struct mount_pin *table;
+		struct fiber_group watcher;
+		uint64_t remount_ns; /* the last one; 0: never */
+	} pins;
 	struct { /* mount_full.c */
 		struct fiber_group teller;
 		uint64_t next_ns;

@@ -28,6 +28,7 @@
 #include "mount/handover/mount_pause.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
+#include "mount/mount_pins.h"
 #include "mount/mount_refusal.h"
 #include "mount/mount_type.h"
 #include "mount/views/mount_views.h"
@@ -82,6 +83,7 @@ static void drain_main(void *arg)
 	mount__views_stop(mt);
 	mount__pages_stop(mt, mt->fs);
 	mount__digest_stop(mt);
+	mount__pins_stop(mt);
 	mount__full_stop(mt);
 	mount__dentries_stop(mt);
 	mount__names_stop(mt);

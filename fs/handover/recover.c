@@ -109,6 +109,8 @@ static int hold_some(void *ctx, uint32_t index)
 
 	for (uint32_t i = index; !err && i < h->open.count; i += READERS) {
 		err = hold__renew_one(h->fs, h->open.v[i]);
+		if (!err)
+			err = hold__inherit_tmpfile(h->fs, h->open.v[i]);
 		err = err == ERR_CORRUPT ? 0 : err;
 	}
 	return err;
@@ -122,7 +124,7 @@ static int hold_open_orphans(struct fs *fs)
 	if (err)
 		return err;
 	for (const struct fs_node *n = fs->nodes; n; n = n->hh.next)
-		if (n->opens > 0)
+		if (n->opens > 0 || n->pinned)
 			hold__add(&h.open, n->ino);
 	err = kv_fan_out((uint32_t)u64_min(h.open.count, READERS), hold_some, &h);
 	hold__turn_give(fs);

@@ -69,6 +69,12 @@ void hold__gone(struct fs *fs, fs_ino ino)
 	fs__hint_inode_drop(fs, ino);
 }
 
+void hold__not_gone(struct fs *fs, fs_ino ino)
+{
+	if (hold__is_gone(fs, ino) && fs->stats.dropped_changes == 0)
+		*gone_slot(fs, ino) = 0;
+}
+
 bool hold__is_gone(const struct fs *fs, fs_ino ino)
 {
 	return *gone_slot(fs, ino) == ino;
@@ -76,7 +82,7 @@ bool hold__is_gone(const struct fs *fs, fs_ino ino)
 
 bool hold__is_kept(const struct fs_node *n)
 {
-	return n->opens > 0 || n->held || n->orphan;
+	return n->opens > 0 || n->held || n->orphan || n->pinned;
 }
 
 /* Should it be an orphan. This mount is not known to have said that it has it not open. */

@@ -5,6 +5,7 @@
 
 #include "base/volume_id.h"
 #include "fs/fs_internal.h"
+#include "fs/hold/fs_pins.h"
 
 #define HOLD_GATHER_NS	  (100 * NS_PER_MS) /* orphans are collected so long */
 #define HOLD_GATHER_MAX	  128u		    /* or until there are so many */
@@ -85,6 +86,7 @@ struct fs_holds {
 	uint32_t views;		     /* of this mount: they may have staged data */
 
 	fs_ino gone[HOLD_GONE]; /* orphans that will never be opened here any more */
+	fs_pinned_fn *pinned; /* NULL: unlinks pin nothing */
 };
 
 /* Errors that another try may cure. */
@@ -95,13 +97,14 @@ static inline bool hold__may_work_later(int err)
 
 static inline bool hold__in_use(const struct fs_node *n)
 {
-	return n->opens > 0 || n->opening > 0 || n->found_until_ns;
+	return n->opens > 0 || n->opening > 0 || n->found_until_ns || n->pinned;
 }
 
 /* ---- hold.c: nodes; joining and leaving ---- */
 int hold__turn_take(struct fs *fs); /* ERR_INTERRUPTED */
 void hold__turn_give(struct fs *fs);
 void hold__gone(struct fs *fs, fs_ino ino);
+void hold__not_gone(struct fs *fs, fs_ino ino); /* a later read has found it under a name */
 bool hold__is_gone(const struct fs *fs, fs_ino ino);
 bool hold__is_kept(const struct fs_node *n);
 bool hold__may_be_kept(const struct fs *fs, fs_ino ino);
@@ -161,6 +164,18 @@ int hold__find_held(struct fs *fs, const struct hold_list *inos, struct hold_lis
 
 /* ---- hold_found.c ---- */
 void hold__forgotten(struct fs *fs, fs_ino ino); /* by the kernel; may block */
+
+/* ---- hold_pins.c ---- */
+void hold__pin_victim(struct fs *fs, fs_ino ino); /* if pins are enabled */
+void hold__unpin_all(struct fs *fs);
+
+/* ---- hold_tmpfile.c ---- */
+/* Around the link of an orphan. ERR_NOT_FOUND: it can get no name. The end takes the node. */
+int hold__naming_begin(struct fs *fs, fs_ino ino, struct fs_node **out);
+void hold__naming_add(struct fs_op *op, fs_ino ino);
+void hold__naming_end(struct fs *fs, struct fs_node *n, int err);
+int hold__forbid_naming(struct fs *fs, fs_ino ino);   /* ERR_CONDITION: its G has changed */
+int hold__inherit_tmpfile(struct fs *fs, fs_ino ino); /* after a crash; takes any open inode */
 
 /* ---- hold_silent.c ---- */
 void hold__note_locks(struct fs *fs, bool any); /* as kv_client_note_locks */

@@ -22,7 +22,7 @@ static void in_use(struct fs *fs, struct hold_list *out)
 	struct fs_node *n, *next;
 
 	HASH_ITER(hh, fs->nodes, n, next)
-		if (!n->held && (n->opens > 0 || n->opening > 0))
+		if (!n->held && (n->opens > 0 || n->opening > 0 || n->pinned))
 			hold__add(out, n->ino);
 }
 
@@ -119,7 +119,7 @@ int hold__renew_one(struct fs *fs, fs_ino ino)
 	if (err || rec.nlink > 0)
 		return err == ERR_STALE ? 0 : err;
 	n = fs__node_get(fs, ino);
-	if (n->opens > 0 || n->opening > 0)
+	if (n->opens > 0 || n->opening > 0 || n->pinned)
 		err = hold_anew(fs, n);
 	fs__node_put(fs, n);
 	fs->holds->vanished += err == ERR_STALE;

@@ -1,4 +1,5 @@
 /* Another name for a file. */
+#include "fs/hold/hold.h"
 #include "fs/pending/pending.h"
 
 #define NLINK_MAX 0x7fffffffu
@@ -7,8 +8,6 @@ static int usable(const struct fs_inode *rec)
 {
 	if (rec->type == FS_T_DIR)
 		return ERR_PERM;
-	if (rec->nlink == 0)
-		return ERR_NOT_FOUND;
 	return rec->nlink >= NLINK_MAX ? ERR_TOO_MANY_LINKS : 0;
 }
 
@@ -25,7 +24,12 @@ static int try_link(struct fs_op *op, fs_ino ino, struct fs_parent *p, struct fs
 	nlink.commutes = true;
 	fs__if_parent(op, p);
 	free_cond = fs__if_free(op, n);
-	nlink_cond = txn_if_field_min(&op->m, fs__key_slice(&k), nlink, 1);
+	if (rec->nlink == 0) {
+		nlink_cond = fs__if_inode_u64(op, ino, FS_F_NLINK, 0);
+		hold__naming_add(op, ino);
+	} else {
+		nlink_cond = txn_if_field_min(&op->m, fs__key_slice(&k), nlink, 1);
+	}
 	txn_get(&op->m, fs__key_slice(&k));
 	fs__put_dentry(op, n, ino, rec->type, n->tie);
 	txn_add(&op->m, fs__key_slice(&k), FS_F_NLINK, 1, false);
@@ -39,8 +43,8 @@ static int try_link(struct fs_op *op, fs_ino ino, struct fs_parent *p, struct fs
 	} else if (fs__failed_at(op, err, nlink_cond)) {
 		err = fs__op_current_inode(op, ino, rec);
 		return err == ERR_NOT_FOUND ? ERR_STALE : err ? err : ERR_NOT_FOUND;
-	} else {
-		return err;
+	} else { /* or a condition of hold__naming_add */
+		return err == ERR_CONDITION ? ERR_NOT_FOUND : err;
 	}
 	return err ? err : ERR_ABORTED;
 }
@@ -66,6 +70,7 @@ static int run_link(struct fs_op *op, fs_ino ino, struct fs_parent *p, struct fs
 	if (err)
 		return err;
 	rec->nlink++;
+	rec->orphan = false;
 	is_ctime_known = fs__touched(&rec->ctime_ns, op->r.stamp);
 	fs__hint_inode_set(op->fs, ino, rec);
 	/* The link is made even if this read fails. */
@@ -77,6 +82,7 @@ static int run_link(struct fs_op *op, fs_ino ino, struct fs_parent *p, struct fs
 int fs__link(struct fs *fs, fs_ino ino, fs_ino parent, struct slice name, struct fs_attr *a)
 {
 	struct fs_parent p = {.ino = parent, .strict = true};
+	struct fs_node *orphan = NULL;
 	struct fs_inode rec;
 	struct fs_name n;
 	struct fs_op op;
@@ -94,11 +100,15 @@ int fs__link(struct fs *fs, fs_ino ino, fs_ino parent, struct slice name, struct
 		err = fs__inode_known(fs, ino, &rec);
 	if (!err)
 		err = usable(&rec);
+	if (!err && rec.nlink == 0)
+		err = hold__naming_begin(fs, ino, &orphan);
 	if (err)
 		return err;
 	fs__op_begin(&op, fs);
 	err = run_link(&op, ino, &p, &n, &rec);
 	fs__op_end(&op);
+	if (orphan)
+		hold__naming_end(fs, orphan, err);
 	if (!err && a)
 		fs__attr(fs, ino, &rec, a);
 	return err;

@@ -1,4 +1,5 @@
 /* From a name to an inode. */
+#include "fs/hold/hold.h"
 #include "fs/pending/pending.h"
 
 #define IN_ORDER_MIN 4u /* steps; by chance, one lookup in 120 ends such a run */
@@ -122,6 +123,8 @@ int fs_lookup(struct fs *fs, fs_ino parent, struct slice name, struct fs_attr *a
 	for (;;) {
 		int err = lookup_name(fs, parent, name, a);
 
+		if (!err && a->ino == late) /* a temporary file that was linked after a crash */
+			hold__not_gone(fs, late);
 		if (err || !fs->o.keep_found || fs__hold_lookup(fs, a->ino) || a->ino == late)
 			return err;
 		late = a->ino; /* its removal overtook the answer: the name has another inode */

@@ -35,6 +35,8 @@ void fs__victim_end(struct fs *fs, struct fs_victim *v, int err)
 
 	if (!n)
 		return;
+	if (v->orphaned && (!err || may_be_done(err)))
+		hold__pin_victim(fs, v->ino);
 	if (!err)
 		fs__hint_inode_drop(fs, v->ino);
 	else if (v->orphaned && may_be_done(err))

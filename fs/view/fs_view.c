@@ -391,7 +391,7 @@ static void changed(void *ctx, struct txn_entry *e)
 		return;
 	x->number = p.number;
 	if (p.kind == FS_KIND_REAP && p.rest.p[0] == FS_REAP_INODE)
-		x->orphan = true;
+		x->orphan = e->version != 0;
 	if (p.kind == FS_KIND_BLOCK)
 		view__stage_note(v, e, e->version != 0);
 }

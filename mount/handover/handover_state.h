@@ -41,6 +41,9 @@ enum handover_mark {
 	HANDOVER_MARK,
 };
 
+/* A free handle with this `opener` pins its `node` (mount_pins.h). 0.5.0 ignores or reuses it. */
+#define HANDOVER_PIN UINT64_MAX
+
 struct handover_handle {
 	uint64_t node;	 /* the kernel's id */
 	uint64_t opener; /* `unique` of the request */

@@ -83,6 +83,11 @@ void mount__handles_note_error(struct mount *mt, uint64_t node, int err)
 
 /* ---- the table ---- */
 
+static bool is_pin(const struct mount_handle *h)
+{
+	return h->shared->kind == HANDOVER_FREE && h->shared->opener == HANDOVER_PIN;
+}
+
 static void adopt_chunk(struct mount *mt)
 {
 	struct mount_handle *all = mem_must_alloc(HANDOVER_CHUNK_HANDLES * sizeof(*all));
@@ -95,6 +100,8 @@ static void adopt_chunk(struct mount *mt)
 
 		h->fh = n * HANDOVER_CHUNK_HANDLES + i;
 		h->shared = handover_state_handle(mt->state, h->fh - 1);
+		if (is_pin(h))
+			continue;
 		if (h->shared->kind == HANDOVER_FREE)
 			LIST_INSERT_HEAD(&mt->handles.free, h, link);
 		else if (h->shared->marked)
@@ -121,10 +128,8 @@ void mount__handles_release(struct mount *mt)
 	mem_free(mt->handles.chunks);
 }
 
-uint64_t mount__handle_new(const struct mount_request *r, enum handover_kind kind, uint64_t node,
-			   int flags, void *object)
+static struct mount_handle *take_free(struct mount *mt)
 {
-	struct mount *mt = r->mount;
 	struct mount_handle *h;
 
 	while ((h = LIST_FIRST(&mt->handles.free)) == NULL) {
@@ -134,6 +139,43 @@ uint64_t mount__handle_new(const struct mount_request *r, enum handover_kind kin
 		adopt_chunk(mt);
 	}
 	LIST_REMOVE(h, link);
+	return h;
+}
+
+struct mount_handle *mount__pin_entry_new(struct mount *mt, uint64_t node)
+{
+	struct mount_handle *h = take_free(mt);
+
+	h->shared->node = node;
+	atomic_signal_fence(memory_order_release);
+	h->shared->opener = HANDOVER_PIN;
+	return h;
+}
+
+void mount__pin_entry_free(struct mount *mt, struct mount_handle *h)
+{
+	CHECK(is_pin(h));
+	h->shared->opener = 0;
+	LIST_INSERT_HEAD(&mt->handles.free, h, link);
+}
+
+struct mount_handle *mount__pin_entry_next(const struct mount *mt, const struct mount_handle *h)
+{
+	for (uint64_t i = h ? h->fh : 0; i / HANDOVER_CHUNK_HANDLES < mt->handles.chunk_count; i++) {
+		struct mount_handle *next =
+			&mt->handles.chunks[i / HANDOVER_CHUNK_HANDLES][i % HANDOVER_CHUNK_HANDLES];
+
+		if (is_pin(next))
+			return next;
+	}
+	return NULL;
+}
+
+uint64_t mount__handle_new(const struct mount_request *r, enum handover_kind kind, uint64_t node,
+			   int flags, void *object)
+{
+	struct mount_handle *h = take_free(r->mount);
+
 	h->object = object;
 	h->shared->node = node;
 	h->shared->opener = ((const struct fuse_in_header *)r->buf.mem)->unique;

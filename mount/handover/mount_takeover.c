@@ -10,6 +10,7 @@
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_standby.h"
 #include "mount/mount_calls.h"
+#include "mount/mount_pins.h"
 #include "mount/views/mount_views.h"
 
 #define LOCK_AGAIN_NS (200 * NS_PER_US)
@@ -169,6 +170,7 @@ static int take_turn(struct mount *mt, struct mount_standby *standby)
 		err = reconnect(mt, true);
 	if (err)
 		return err;
+	mount__pins_inherit(mt);
 	return mt->after_crash ? mount__recover(mt) : mount__resume(mt);
 }
 
@@ -200,6 +202,7 @@ int mount__take_over(struct mount *mt)
 	}
 	mt->state->head->saved_version = MOUNT_SAVED_VERSION;
 	mt->mounted = true;
+	mount__pins_watch(mt);
 	start_metrics(mt);
 	return 0;
 }

@@ -26,6 +26,11 @@ struct mount_handle *mount__handle_next(const struct mount *mt, const struct mou
 void mount__handles_adopt(struct mount *mt); /* a predecessor's; they have no objects yet */
 void mount__handles_release(struct mount *mt);
 
+/* Entries of the same table that note pins. They are no handles. */
+struct mount_handle *mount__pin_entry_new(struct mount *mt, uint64_t node);
+void mount__pin_entry_free(struct mount *mt, struct mount_handle *h);
+struct mount_handle *mount__pin_entry_next(const struct mount *mt, const struct mount_handle *h);
+
 /* A crash fences each inode that has a marked handle. */
 void mount__handle_mark(struct mount *mt, uint64_t fh);
 bool mount__handles_marked(const struct mount *mt, uint64_t node);

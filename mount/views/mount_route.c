@@ -7,6 +7,7 @@
 
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
+#include "mount/mount_pins.h"
 #include "mount/views/mount_views.h"
 
 struct parts { /* of a request; what it lacks is NULL */
@@ -22,6 +23,7 @@ bool mount__route_lacks(uint32_t opcode)
 	switch (opcode) {
 	case FUSE_RENAME2:
 	case FUSE_FSYNCDIR:
+	case MOUNT_TMPFILE:
 	case FUSE_INIT:
 	case FUSE_DESTROY:
 	case FUSE_INTERRUPT:
@@ -35,6 +37,8 @@ static struct parts parts_of(struct mount_request *r)
 	struct parts p = {.head = r->buf.mem};
 	void *body = p.head + 1;
 
+	if (p.head->opcode == MOUNT_TMPFILE)
+		p.head->opcode = FUSE_CREATE;
 	switch (p.head->opcode) {
 	case FUSE_LOOKUP:
 	case FUSE_SYMLINK:

@@ -120,9 +120,19 @@ static long a_fifo_without_a_reader(void)
 	return open("p", O_WRONLY | O_NONBLOCK);
 }
 
-static long a_file_without_a_name(void)
+static void a_file_without_a_name(void)
 {
-	return open(".", O_TMPFILE | O_RDWR, 0644); /* libfuse 3.14 does not hand it on */
+	int fd = open(".", O_TMPFILE | O_RDWR, 0644);
+	char path[32];
+	struct stat st;
+
+	DOES(fd);
+	WANT_EQ(write(fd, "text", 4), 4);
+	snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
+	DOES(linkat(AT_FDCWD, path, AT_FDCWD, "f", AT_SYMLINK_FOLLOW));
+	DOES(stat("f", &st));
+	WANT_EQ(st.st_nlink, 1);
+	WANT_EQ(st.st_size, 4);
 }
 
 static const struct probe_case cases[] = {
@@ -148,6 +158,6 @@ static const struct probe_case cases[] = {
 	FAILS(without_permission_to_read, EACCES),
 	FAILS(without_permission_to_make, EACCES),
 	FAILS(a_fifo_without_a_reader, ENXIO),
-	FAILS_HERE(a_file_without_a_name, EOPNOTSUPP),
+	OK(a_file_without_a_name),
 };
 PROBE_SUITE(open);

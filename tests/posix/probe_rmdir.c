@@ -34,10 +34,9 @@ static void what_another_emptied(void)
 	WANT_ERRNO(chdir("d"), ENOENT);
 }
 
-/* ENOENT on a disk; ESTALE where the kernel asks for the directory first (docs/fs-semantics.md). */
 static bool is_gone(long rc)
 {
-	return rc == -1 && (errno == ENOENT || errno == ESTALE);
+	return rc == -1 && errno == ENOENT;
 }
 
 static void nothing_is_made_in_a_removed_one(void)

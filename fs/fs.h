@@ -298,6 +298,8 @@ struct fs_extent {
 
 struct fs_write_how {
 	bool append;
+	bool continues; /* an append: other mounts' appends wait a while for this mount's next one */
+	bool if_at_end; /* ERR_CONDITION if the file may end elsewhere; unless the write stays pending */
 	bool within; /* never beyond the present end, where it is cut; wins over append */
 	bool sparse; /* no blocks for whole blocks of zeros */
 	const struct fs_writer *writer;

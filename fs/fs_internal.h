@@ -92,6 +92,7 @@ struct fs_node {
 	uint64_t writes;		   /* see fs_writes_here */
 	uint64_t marked_id, marked_stripe; /* its bit in S is known to be set */
 	uint64_t turn, turn_ns;		   /* the last turn that a call waited for, and since when */
+	uint64_t kept_turn; /* the last one that an append of this mount has left for its next part */
 	uint64_t lost_epoch; /* when locks of it were lost last; 0: never */
 	bool fenced;	     /* see fs_file_fence */
 	struct fs_pending *pending; /* pending.h; owned; NULL: nothing is */

@@ -164,6 +164,7 @@ struct mount {
 		struct mount_io_file io_files[MOUNT_IO_FILES];
 	} pages;
 	struct block_cache copies; /* mount_write_back.c */
+	struct mount_writer *writers; /* mount_write_call.c */
 	struct mount_calls *calls; /* mount_calls.h */
 	struct mount_views *views; /* mount_views.h */
 
@@ -448,6 +449,7 @@ struct mount_inode {
 	struct mount_pages *pages; /* while it is open */
 	uint64_t version; /* the kernel's pages show this data version or later ones; 0: unknown */
 	uint64_t size_min, size_max; /* the kernel's size lies between them */
+	uint64_t append_min;	     /* the kernel starts no append before this offset */
 	union {
 		int64_t mtime_ns; /* that the kernel has */
 		struct {	  /* of a directory instead (mount_names.c) */

@@ -6,6 +6,7 @@
 #include "base/u64.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/handover/mount_takeover.h"
+#include "mount/mount_append.h"
 #include "mount/mount_calls.h"
 #include "mount/views/mount_views.h"
 
@@ -67,7 +68,7 @@ static int fill_pages(struct mount_pages *p, struct fs_file *f, uint64_t offset,
 	buf_release(&whole);
 	mount__overtaken_note_fill(p, t.range);
 	if (out->len < size) /* the kernel takes this for the end of the file */
-		p->inode->size_min = u64_min(p->inode->size_min, offset + out->len);
+		mount__pages_may_shrink(p->inode, offset + out->len);
 	return 0;
 }
 
@@ -148,6 +149,7 @@ struct write {
 	uint64_t offset;
 	struct slice data;
 	struct fs_write_how how;
+	pid_t thread;
 	bool buffered, overtaken;
 	struct mount_transfer done; /* its range: where the bytes went */
 };
@@ -163,6 +165,7 @@ static uint64_t versions_of_write(const struct mount_pages *p, uint64_t before)
 static int write_in_turn(struct write *w)
 {
 	struct mount_transfer t = {.range = {w->offset, w->offset + w->data.len}, .writes = true};
+	struct mount_part part = {t.range, w->data.p, w->thread, w->buffered};
 	struct mount_pages *p = w->pages;
 	struct mount_inode *e = p->inode;
 	struct fs_write_how how = w->how;
@@ -182,8 +185,8 @@ static int write_in_turn(struct write *w)
 	if (w->buffered && !w->overtaken)
 		mount__copies_update(p, w->offset, w->data);
 	if (!err)
-		err = fs_write_how(w->file, w->offset, w->data, &how, &end);
-	/* After fcntl has set O_APPEND, the kernel may have cached the record at another place. */
+		err = mount__append_store(p, &t, w->file, &part, &how, &end);
+	/* The kernel may have cached an append at another place. */
 	if (err || (w->buffered && end != w->offset + w->data.len))
 		e->version = 0;
 	else if (e->version != 0 && !pending)
@@ -252,6 +255,7 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 			  .file = mount__file_of(fi),
 			  .offset = (uint64_t)offset,
 			  .data = slice_of(bytes, size),
+			  .thread = mount__caller_pid(req),
 			  .how = {.append = fi->flags & O_APPEND,
 				  .through = fi->flags & (O_SYNC | O_DSYNC | O_DIRECT),
 				  .writer = mount__writer(&caller, req, fi)}};

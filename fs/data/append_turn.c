@@ -6,6 +6,7 @@
 
 #define LOSSES_MAX    3u /* before an append takes a turn */
 #define SPAN_MIN      7u /* a turn expires after 2^span ms */
+#define SPAN_KEPT     12ull /* outlasts a change of the leader */
 #define SPAN_MAX      15u
 #define DOUBLINGS_MAX 3u /* of the span, for an append whose earlier turns were of no use */
 #define RANK_SHIFT    31u
@@ -124,4 +125,15 @@ uint64_t fs__turn_add(struct fs_op *op, const struct fs_node *n)
 	fs__if_inode_u64(op, n->ino, FS_F_ATIME_SET, set);
 	fs__set_inode_now(op, n->ino, FS_F_ATIME_SET);
 	return set;
+}
+
+uint64_t fs__turn_keep(struct fs_op *op, struct fs_node *n)
+{
+	uint64_t turn = UINT64_MAX << RANK_SHIFT | SPAN_KEPT << SPAN_SHIFT |
+			env_random(op->fs->b.env) % (1u << SPAN_SHIFT);
+
+	CHECK(fs__has_turns(op->fs));
+	fs__set_inode(op, n->ino, FS_F_ATIME_SET, turn);
+	n->kept_turn = turn;
+	return turn;
 }

@@ -29,6 +29,8 @@ static inline bool fs__is_turn(uint64_t atime_set)
 int fs__turn_await(struct fs_op *op, struct fs_node *n, struct fs_appender *a);
 /* Makes the try fail at any turn that n->seen lacks. Returns the turn that the try ends, or 0. */
 uint64_t fs__turn_add(struct fs_op *op, const struct fs_node *n);
+/* After fs__turn_add: the try leaves a new turn, which is returned, for this mount's next append. */
+uint64_t fs__turn_keep(struct fs_op *op, struct fs_node *n);
 /* After a try whose condition has failed. */
 void fs__turn_lost(struct fs *fs, const struct fs_node *n, struct fs_appender *a);
 

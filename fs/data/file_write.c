@@ -116,6 +116,7 @@ struct effect {
 	uint8_t xattrs;
 	uint64_t end;
 	uint64_t turn; /* that it ends; 0: none */
+	uint64_t kept; /* the turn that it leaves; 0: none */
 	bool kills, gap;
 	uint16_t perm; /* then */
 };
@@ -150,6 +151,8 @@ static void written(struct fs *fs, struct fs_node *n, const struct effect *x, ui
 	}
 	if (x->turn && rec.atime_set == x->turn)
 		rec.atime_set = stamp;
+	if (x->kept)
+		rec.atime_set = x->kept;
 	rec.holes = rec.holes || x->gap;
 	rec.data_version += n->looks == x->looks;
 	if (rec.xattrs == x->xattrs)
@@ -203,7 +206,7 @@ static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 		txn_if_field_min(&op->m, fs__key_slice(&k), FS_F_SIZE, x.end);
 	else if (how->within) /* it may have been cut at this size */
 		fs__if_inode_u64(op, n->ino, FS_F_SIZE, n->seen.size);
-	else if (how->append)
+	else if (how->append || how->if_at_end)
 		fs__if_inode_u64(op, n->ino, FS_F_SIZE, offset);
 	if (how->if_version)
 		fs__if_inode_u64(op, n->ino, FS_F_DATA_VERSION, how->if_version);
@@ -219,6 +222,8 @@ static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 	x.gap |= add_gap(op, n, offset, how->append);
 	if (how->append && !how->within)
 		x.turn = fs__turn_add(op, n);
+	if (how->continues && fs__has_turns(op->fs))
+		x.kept = fs__turn_keep(op, n);
 	mark_stripes(op, n, offset, data.len);
 	txn_max(&op->m, fs__key_slice(&k), FS_F_SIZE, x.end);
 	fs__add_write_times(op, n->ino);
@@ -255,6 +260,8 @@ static int try_piece(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 {
 	if (offset > FS_FILE_SIZE_MAX || data->len > FS_FILE_SIZE_MAX - offset)
 		return ERR_FILE_TOO_BIG;
+	if (how->if_at_end && n->seen.size != offset)
+		return ERR_CONDITION;
 	if (how->within) {
 		int err = cut_at_end(op->fs, n, offset, data);
 
@@ -269,7 +276,7 @@ static int write_piece(struct fs_file *f, uint64_t epoch, uint64_t offset, struc
 		       const struct fs_write_how *how, uint64_t *end)
 {
 	bool appends = how->append && !how->within;
-	struct fs_appender appender = {0};
+	struct fs_appender appender = {.passes = f->node->kept_turn};
 	struct slice now;
 	struct fs_op op;
 	int err;

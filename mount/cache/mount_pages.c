@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "mount/handover/handover_state.h"
+#include "mount/mount_append.h"
 #include "mount/views/mount_views.h"
 
 #define IMPOSED_NS (20 * NS_PER_MS) /* by then, the kernel has probably taken an answer */
@@ -111,8 +112,17 @@ void mount__pages_changed(struct mount_pages *p, uint64_t end)
 {
 	p->changed = ++p->mount->pages.changes;
 	p->inode->size_max = u64_max(p->inode->size_max, end);
+	p->inode->append_min = u64_max(p->inode->append_min, end);
 	mount__pages_share(p);
 	mount__keep_written(p);
+}
+
+void mount__pages_may_shrink(struct mount_inode *e, uint64_t size)
+{
+	e->size_min = u64_min(e->size_min, size);
+	e->append_min = u64_min(e->append_min, size);
+	if (e->pages)
+		e->pages->append.size_peak = u64_max(e->pages->append.size_peak, e->size_max);
 }
 
 bool mount__pages_have_mode(const struct mount_inode *e, const struct fs_attr *a)
@@ -163,7 +173,8 @@ static void impose_size(fuse_req_t req, struct mount_inode *e, uint64_t size)
 {
 	struct mount_pages *p = e->pages;
 
-	e->size_min = e->size_max = size;
+	mount__pages_may_shrink(e, size);
+	e->size_min = e->size_max = e->append_min = size;
 	if (!p)
 		return;
 	if (!mount__pages_in_view(p)) {
@@ -223,7 +234,9 @@ static void may_take(struct mount_inode *e, const struct fs_attr *a)
 {
 	bool is_new = e->lookups == 0 && !e->pages;
 
-	e->size_min = is_new ? a->size : u64_min(e->size_min, a->size);
+	if (is_new)
+		e->size_min = e->append_min = a->size;
+	mount__pages_may_shrink(e, a->size);
 	e->size_max = is_new ? a->size : u64_max(e->size_max, a->size);
 	if (is_new)
 		note_mode(e, a);
@@ -326,6 +339,7 @@ static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e, st
 	p->inode = e;
 	p->fs = fs;
 	p->ino = a->ino;
+	e->append_min = u64_max(e->append_min, e->size_min);
 	p->imposed.fire = imposed_ends;
 	p->progress.newest_first = true;
 	TAILQ_INIT(&p->transfers);
@@ -395,6 +409,8 @@ void mount__pages_open(fuse_req_t req, const struct fs_attr *a, uint64_t changes
 			e->version = a->data_version;
 		mount__size_cut(mt, e->ino, 0);
 		impose_size(req, e, 0);
+		if (e->pages->opens == 1) /* no AIO is under way */
+			e->pages->append.size_peak = 0;
 	} else if (!shows(e->pages, a, changes)) {
 		(void)mount__pages_refresh(mt,
 					   e->ino); /* after an error, the next answer refreshes */
@@ -487,7 +503,7 @@ void mount__pages_doubt(struct mount *mt)
 		if (mount__pages_in_view(p))
 			continue;
 		e->filled = true;
-		e->version = e->size_min = 0;
+		e->version = e->size_min = e->append_min = 0;
 		e->size_max = INT64_MAX;
 		mount__refresh_mark(p, MOUNT_WHOLE_FILE);
 		(void)fuse_lowlevel_notify_inval_inode(mt->session, e->ino, -1, 0);
@@ -537,6 +553,7 @@ void mount__pages_stop(struct mount *mt, const struct fs *fs)
 void mount__pages_release(struct mount *mt)
 {
 	mount__keep_free(mt);
+	mount__write_call_release(mt);
 	mount__threads_release(mt);
 	block_cache_clear(&mt->copies);
 }

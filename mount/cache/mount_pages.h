@@ -88,6 +88,20 @@ struct mount_pages {
 		pid_t writer;			      /* the last thread that began a write */
 	} fills;
 
+	struct { /* mount_append.c */
+		uint64_t size_peak;	   /* the largest `size_max` that has been lowered */
+		bool has_seen_flag;	   /* RWF_APPEND or RWF_NOAPPEND */
+		pid_t unseen_thread;	   /* the last one that was in no write call, as after AIO */
+		uint64_t serial, call_end; /* of the last split append */
+		struct {		   /* the last write of a program */
+			pid_t thread;
+			uint64_t to, stored_to; /* its end for the kernel, or 0; in the file */
+			uint64_t flushes;
+			bool is_unchecked; /* it stayed pending, or ended inside the file */
+			bool may_continue; /* it may be an append with more parts */
+		} last;
+	} append;
+
 	/* mount_keep.c */
 	enum { WATCH_NONE, WATCH_YOUNG, WATCH_STARTING, WATCH_ON } watch;
 	bool kept;	      /* the keeper's fiber exists */
@@ -142,6 +156,7 @@ void mount__pages_settle(struct mount_pages *p); /* frees it if nothing uses it 
 
 /* This mount may have changed the file, and the kernel will raise its size to @end. */
 void mount__pages_changed(struct mount_pages *p, uint64_t end);
+void mount__pages_may_shrink(struct mount_inode *e, uint64_t size); /* the kernel may take @size */
 /* Before the answer to SETATTR, LINK or CREATE, which the kernel always takes. Unless it @truncates,
  * this waits, and puts the kernel's own size into @a. */
 void mount__pages_impose(fuse_req_t req, struct fs_attr *a, bool truncates);

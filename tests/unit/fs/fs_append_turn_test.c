@@ -253,6 +253,60 @@ FSC_CASE(a_read_after_a_turn_sets_the_access_time)
 	CHECK_TRUE(fsc_attr(m, ino).atime_ns > rec.mtime_ns);
 }
 
+static void append_x(void *file)
+{
+	fsc_write(file, 0, slice_str("x"));
+	fs_file_close(file);
+}
+
+/* Another mount appends "x" after "a". The parts "b" and "c" follow after @pause_ns each. */
+static void append_in_parts(struct fsx_mount *m, uint64_t pause_ns, const char *wanted)
+{
+	struct fs_write_how how = {.append = true, .continues = true};
+	struct fs_file *f, *other;
+
+	begin(m);
+	f = fsc_open(m, ino, FS_O_WRITE);
+	other = add_writer(m, 0)->file;
+	CHECK_OK(fs_write_how(f, 0, slice_str("a"), &how, NULL));
+	fsx_start(m->x, append_x, other);
+	for (const char *part = "bc"; *part; part++) {
+		CHECK_OK(fiber_sleep(pause_ns));
+		how.continues = part[1] != '\0';
+		CHECK_OK(fs_write_how(f, 0, slice_of(part, 1), &how, NULL));
+	}
+	CHECK_OK(fiber_sleep(NS_PER_S));
+	fsc_contents(m, ino, wanted);
+	fs_file_close(f);
+}
+
+FSC_CASE(the_parts_of_an_append_stay_together)
+{
+	append_in_parts(m, 3 * NS_PER_S, "abcx");
+}
+
+FSC_CASE(a_missing_part_blocks_nobody_for_long)
+{
+	append_in_parts(m, 5 * NS_PER_S, "axbc");
+}
+
+FSC_CASE(a_write_for_the_end_overwrites_nothing)
+{
+	const struct fs_write_how how = {.if_at_end = true};
+	struct fs_file *f;
+	uint64_t execs;
+
+	begin(m);
+	f = fsc_open(m, ino, FS_O_WRITE);
+	execs = m->x->execs;
+	CHECK_OK(fs_write_how(f, 0, slice_str("a"), &how, NULL));
+	CHECK_U64_EQ(m->x->execs, execs + 1);
+	append_x(add_writer(m, 0)->file);
+	CHECK_ERR(fs_write_how(f, 1, slice_str("b"), &how, NULL), ERR_CONDITION);
+	fsc_contents(m, ino, "ax");
+	fs_file_close(f);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_lone_append_takes_one_request),
 	CHECK_TEST(an_equal_mount_gets_through),
@@ -266,5 +320,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(an_append_outlasts_a_mount_without_turns),
 	CHECK_TEST(a_signal_ends_only_an_append_that_has_lost),
 	CHECK_TEST(a_read_after_a_turn_sets_the_access_time),
+	CHECK_TEST(the_parts_of_an_append_stay_together),
+	CHECK_TEST(a_missing_part_blocks_nobody_for_long),
+	CHECK_TEST(a_write_for_the_end_overwrites_nothing),
 };
 CHECK_MAIN(tests)

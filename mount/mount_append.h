@@ -1,0 +1,50 @@
+/* Appends that the kernel hides or splits (APPENDS.md). */
+#ifndef PAXFS_MOUNT_MOUNT_APPEND_H
+#define PAXFS_MOUNT_MOUNT_APPEND_H
+
+#include "mount/cache/mount_pages.h"
+
+#ifndef RWF_NOAPPEND
+#define RWF_NOAPPEND 0x20 /* from Linux 6.9 on */
+#endif
+
+/* ---- mount_append.c ---- */
+
+struct mount_part { /* a WRITE of a program */
+	struct mount_range range;
+	const void *bytes; /* borrowed */
+	pid_t thread;	   /* 0: unknown */
+	bool buffered;
+};
+
+/* Stores @w as its system call asks. @t is its running transfer, which grows to the whole file if
+ * @w turns out to be an append. Changes @how. Results as fs_write_how. */
+int mount__append_store(struct mount_pages *p, struct mount_transfer *t, struct fs_file *f,
+			const struct mount_part *w, struct fs_write_how *how, uint64_t *end);
+
+/* ---- mount_write_call.c: the write call in which a thread sleeps ---- */
+
+#define MOUNT_HEAD_SIZE 4096u
+
+struct mount_write_call {
+	int fd;
+	unsigned flag; /* RWF_APPEND, RWF_NOAPPEND or 0 */
+	uint64_t buffers;
+	uint64_t vector; /* its address in the caller; 0: the call has none */
+	uint64_t bytes;	 /* 0: unknown */
+	/* Only mount__write_call_read sets these, and the bytes of a vector: */
+	uint64_t serial; /* the thread's finished writes */
+	uint64_t ino;	 /* with a flag: st_ino of the descriptor */
+	bool has_head;	 /* with a flag: the call's data begins as the part does */
+};
+
+/* Both may wait. ERR_NOT_FOUND: /proc shows no write call of the part's thread. ERR_INTERRUPTED.
+ * The first runs on the loop, so the thread must be known to wait for the answer. */
+int mount__write_call_peek(struct mount *mt, const struct mount_part *w, struct mount_write_call *out);
+int mount__write_call_read(struct mount *mt, const struct mount_part *w, struct mount_write_call *out);
+/* Has @thread a budget for an optional look? The second charges it the time since @began_ns. */
+bool mount__write_call_affords(struct mount *mt, pid_t thread);
+void mount__write_call_pay(struct mount *mt, pid_t thread, uint64_t began_ns);
+void mount__write_call_release(struct mount *mt);
+
+#endif

@@ -1,0 +1,53 @@
+#!/bin/bash
+# Appends that the kernel hides or splits stay whole between two mounts, in every caching mode.
+# shellcheck source=tests/system/lib/lib.sh
+. "$(dirname "$0")/../lib/lib.sh"
+MODES=(rw cache=close cache=fsync)
+CLEANUP=leave
+
+leave() {
+	local point
+	for point in "$T"/side-*; do unmount_quietly "$point"; done
+	cleanup
+}
+play() { # play CASE: of appendplay, in each mode
+	local mode dir
+	for mode in "${MODES[@]}"; do
+		echo "mode $mode"
+		dir=$(mktemp -d -p "$T/side-a-$mode")
+		"$PROG/appendplay" "$1" "$dir" "$T/side-b-$mode/${dir##*/}"
+	done
+}
+
+test_start() {
+	local side
+	store_up 1 2
+	for side in "${MODES[@]/#/a-}" "${MODES[@]/#/b-}"; do
+		mkdir "$T/side-$side"
+		PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount --log "$T/data/$side.log" -o "${side#?-}" \
+			"$EP" "$T/side-$side"
+	done
+}
+test_flags() { play flags; }
+test_flags_after_a_truncation() { play rotation; }
+test_flags_after_many_plain_writes() { play series; }
+test_other_writes_stay_in_place() { play no_appends; }
+test_other_writes_in_a_transaction() {
+	"$PAXFS" txn --mount "$MNT" -- "$PROG/appendplay" no_appends "$MNT" "$MNT"
+}
+test_vectors() { play vectors; }
+test_large_writes() { play large; }
+test_a_busy_mount_lets_others_in() { play fairness; }
+test_aio_keeps_its_order() { play aio_order; }
+test_aio_takes_no_later_flag() { play aio_then_flag; }
+test_exec_waits_for_aio() { play aio_exec; }
+test_only_unseen_calls_get_warnings() {
+	local mode
+	[ "$(cat "$T"/data/[ab]-*.log | grep -ci 'warn.*append')" = 0 ]
+	play aio_unseen
+	for mode in "${MODES[@]}"; do
+		until_true 30 grep -q 'warn.*may be parts of one call' "$T/data/b-$mode.log"
+		until_true 30 grep -q 'warn.*If it uses RWF_APPEND' "$T/data/b-$mode.log"
+	done
+}
+run_tests

@@ -211,6 +211,8 @@ struct fs_writer {
 	void *ctx;
 	uint32_t uid, gid; /* a pending change keeps these, and nothing else */
 	bool groups_unknown; /* @in_group knows only @gid, so the file's permissions decide */
+	/* May it chmod or chown another user's inode? NULL: yes, and nobody compares owners. */
+	bool (*acts_as_owner)(void *ctx, uint32_t owner);
 };
 /* As fs_setattr; a change of the size is one by @w. */
 int fs_setattr_by(struct fs *fs, fs_ino ino, unsigned set, const struct fs_attr *in,

@@ -1,6 +1,7 @@
 /* Inodes: reading, attributes, changing them. */
 #include "fs/rights/acl.h"
 #include "fs/pending/pending.h"
+#include "fs/rights/rights.h"
 
 int fs__inode_take(struct fs *fs, fs_ino ino, const struct txn_value *v, struct fs_inode *rec)
 {
@@ -246,14 +247,33 @@ static int add_known(struct fs_op *op, struct fs_change *c)
 	return fs__acl_add_chmod(op, c->ino, buf_slice(&c->acl), c->in->mode & 0777);
 }
 
-/* Everything but the size. The record before the change comes with it: one request. */
-static int try_change(struct fs_op *op, struct fs_change *c, struct fs_inode *rec)
+/* The kernel leaves set-group-id on a file without group execution, even for an outsider. */
+static bool chown_drops_setgid(const struct fs_change *c, const struct fs_writer *w)
 {
+	return c->set & FS_SET_OWNERS && w && w->acts_as_owner && w->uid == c->known.uid &&
+	       c->known.type != FS_T_DIR && c->known.perm & S_ISGID &&
+	       !w->in_group(w->ctx, c->known.gid);
+}
+
+/* Everything but the size. The record before the change comes with it: one request. */
+static int try_change(struct fs_op *op, struct fs_change *asked, const struct fs_writer *w,
+		      struct fs_inode *rec)
+{
+	struct fs_change made = *asked, *c = &made;
+	struct fs_attr in;
 	struct fs_key k;
 	int err;
 
+	if (chown_drops_setgid(c, w)) {
+		in = *c->in;
+		in.mode = (c->set & FS_SET_MODE ? in.mode : c->known.perm) & (S_ISVTX | ACCESSPERMS);
+		c->in = &in;
+		c->set |= FS_SET_MODE;
+	}
 	fs__op_reset(op);
-	err = add_known(op, c);
+	err = fs__if_writer_may_set(op, w, c->set, c->in, c->ino, &asked->known);
+	if (!err)
+		err = add_known(op, c);
 	if (err)
 		return err;
 	fs__key_inode(&k, c->ino);
@@ -294,19 +314,20 @@ int fs__change_add(struct fs_op *op, struct fs_change *c)
 	return err;
 }
 
-static int change_fields(struct fs *fs, struct fs_change *c, struct fs_inode *rec)
+static int change_fields(struct fs *fs, struct fs_change *c, const struct fs_writer *w,
+			 struct fs_inode *rec)
 {
 	struct fs_op op;
 	int err = 0;
 
 	c->acl = (struct buf)BUF_INIT;
 	fs__op_begin(&op, fs);
-	if (changes_permissions(c->set))
+	if (changes_permissions(c->set) || (w && w->acts_as_owner))
 		err = fs__inode_known(fs, c->ino, &c->known);
 	while (!err) {
 		err = know_acl(fs, c);
 		if (!err)
-			err = try_change(&op, c, rec);
+			err = try_change(&op, c, w, rec);
 		if (err != ERR_CONDITION && !fs__err_transient(err))
 			break;
 		if (err == ERR_CONDITION)
@@ -334,7 +355,7 @@ int fs_setattr_by(struct fs *fs, fs_ino ino, unsigned set, const struct fs_attr 
 	if (set & FS_SET_SIZE && changes_permissions(set)) {
 		/* they need conditions of their own: first these, then the size */
 		c.set = set & (unsigned)FS_SET_PERMISSIONS;
-		err = change_fields(fs, &c, &rec);
+		err = change_fields(fs, &c, w, &rec);
 		if (err)
 			return err;
 		c.set = set & ~(unsigned)FS_SET_PERMISSIONS;
@@ -344,7 +365,7 @@ int fs_setattr_by(struct fs *fs, fs_ino ino, unsigned set, const struct fs_attr 
 		if (!err && !apply_change(&rec, &c, stamp))
 			(void)fs__inode_get(fs, ino, &rec); /* as above */
 	} else {
-		err = change_fields(fs, &c, &rec);
+		err = change_fields(fs, &c, w, &rec);
 	}
 	if (err)
 		return err;

@@ -2,6 +2,7 @@
  * file capabilities) are marked in the inode's record, and change together with it. */
 #include "fs/rights/acl.h"
 #include "fs/pending/pending.h"
+#include "fs/rights/rights.h"
 
 #define LIST_SIZE_MAX (64u * 1024u) /* XATTR_LIST_MAX of Linux */
 #define LIST_PAGE     256u
@@ -140,6 +141,10 @@ static int try_change(struct fs_op *op, struct change *c)
 	int err;
 
 	fs__op_reset(op);
+	err = fs__if_writer_may_set(op, c->writer, is_acl(c->kind) ? FS_SET_MODE : 0, NULL, c->ino,
+				    &c->rec);
+	if (err)
+		return err;
 	add_state(op, c);
 	state_conds = op->m.cond_count;
 	fs__key_inode(&k, c->ino);
@@ -269,10 +274,15 @@ int fs_setxattr(struct fs *fs, fs_ino ino, struct slice name, struct slice value
 	return fs_setxattr_by(fs, ino, name, value, flags, NULL);
 }
 
-/* What has no list has nothing to lose: that is no error. */
 int fs_removexattr(struct fs *fs, fs_ino ino, struct slice name)
 {
-	struct change c = {.ino = ino, .name = name};
+	return fs_removexattr_by(fs, ino, name, NULL);
+}
+
+/* What has no list has nothing to lose: that is no error. */
+int fs_removexattr_by(struct fs *fs, fs_ino ino, struct slice name, const struct fs_writer *w)
+{
+	struct change c = {.ino = ino, .name = name, .writer = w};
 	int err = FS_READ_ONLY_CHECK(fs);
 
 	if (!err)

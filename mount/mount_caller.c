@@ -5,6 +5,7 @@
  * So every write of somebody who may not keep them asks for it, and the transaction looks at the
  * true mode.
  */
+#include <fcntl.h>
 #include <linux/capability.h>
 #include <linux/fuse.h>
 #include <signal.h>
@@ -13,6 +14,8 @@
 #include <unistd.h>
 
 #include "mount/cache/mount_pages.h"
+#include "mount/mount_ids.h"
+#include "mount/mount_rights.h"
 #include "mount/mount_status.h"
 
 bool mount__proc_is_ours(void)
@@ -92,11 +95,43 @@ static bool in_group(void *ctx, uint32_t gid)
 
 	if (fuse_req_ctx(c->req)->gid == gid)
 		return true;
-	if (mount__caller_pid(c->req) == 0)
+	if (c->writer.groups_unknown)
 		return kernel_found_member(gid);
 	found = status_has_group(c->req, caller_status(c->req, &text), gid);
 	buf_release(&text);
 	return found;
+}
+
+/* Saves a look into /proc. A wrong "no" only makes root's change remove the bits. */
+static bool may_meet_setid(const struct fuse_in_header *h)
+{
+	const struct fuse_open_in *in = (const void *)(h + 1);
+	const struct fuse_setattr_in *set = (const void *)(h + 1);
+	const struct mount_pages *p;
+
+	switch (h->opcode) {
+	case FUSE_WRITE:
+		p = mount__pages_here(h->nodeid);
+		return !p || p->inode->mode == 0 || p->inode->mode & (S_ISUID | S_ISGID);
+	case FUSE_OPEN: return in->flags & O_TRUNC;
+	case FUSE_SETATTR: return set->valid & FATTR_SIZE;
+	default: return h->opcode == FUSE_FALLOCATE || h->opcode == FUSE_COPY_FILE_RANGE;
+	}
+}
+
+/* With -o idmap, uid 0 in a request may be a container's root. */
+static bool writes_as_root(const struct mount *mt)
+{
+	const struct fuse_in_header *h = mt->current->buf.mem;
+	const struct fuse_write_in *in = (const void *)(h + 1);
+
+	if (asked_to_kill(mt->current))
+		return false;
+	if (!mt->cfg->options->idmap)
+		return h->uid == 0;
+	if (h->opcode == FUSE_WRITE && in->write_flags & FUSE_WRITE_LOCKOWNER)
+		return true; /* a direct write: the kernel has found CAP_FSETID */
+	return may_meet_setid(h) && mount__ids_of(mt, h).uid == 0;
 }
 
 const struct fs_writer *mount__writer(struct mount_caller *c, fuse_req_t req,
@@ -107,11 +142,12 @@ const struct fs_writer *mount__writer(struct mount_caller *c, fuse_req_t req,
 
 	if (fi && fi->writepage)
 		return NULL; /* nobody's: what is mapped was let through when it was opened */
-	if (who->uid == 0 && !asked_to_kill(mt->current))
+	if (writes_as_root(mt))
 		return NULL;
 	c->req = req;
 	c->writer = (struct fs_writer){.in_group = in_group, .ctx = c, .uid = who->uid, .gid = who->gid};
-	c->writer.groups_unknown = mount__caller_pid(req) == 0;
+	c->writer.groups_unknown = mount__caller_pid(req) == 0 || mt->cfg->options->idmap;
+	mount__rights_of_owner(&c->writer, req);
 	return &c->writer;
 }
 
@@ -124,14 +160,15 @@ static const char *request_status(const struct mount_request *r, struct buf *tex
 	return mount__status_read(r->mount->own_proc ? (pid_t)h->pid : 0, text);
 }
 
-/* Without a status, root is taken to have all. */
+/* In the mount's user namespace. Without a status, root is taken to have all. */
 static bool has_capability(fuse_req_t req, const char *status, unsigned cap)
 {
 	const char *line = strstr(status, "\nCapEff:");
 
 	if (!*status)
 		return fuse_req_ctx(req)->uid == 0;
-	return line && strtoull(line + 8, NULL, 16) >> cap & 1;
+	return line && strtoull(line + 8, NULL, 16) >> cap & 1 &&
+	       mount__ids_are_ours(mount__caller_pid(req));
 }
 
 static uint64_t signal_set(const char *status, const char *field)
@@ -201,7 +238,9 @@ bool mount__caller_keeps_setgid(void *ctx, uint32_t gid)
 	const char *status = caller_status(req, &text);
 	bool keeps = status_has_group(req, status, gid) || has_capability(req, status, CAP_FSETID);
 
-	if (!*status && mount__request()->mount->setxattr_ext)
+	if (mount__request()->mount->setxattr_ext &&
+	    (!*status || fuse_req_ctx(req)->uid == FS_NO_ID ||
+	     (!keeps && !mount__ids_are_ours(mount__caller_pid(req)))))
 		keeps = !mount__request()->kills_setgid;
 	buf_release(&text);
 	return keeps;

@@ -3,6 +3,7 @@
 #include <linux/fuse.h>
 
 #include "base/mem.h"
+#include "fs/rights/fs_caller.h"
 #include "observe/recording/slow.h"
 
 #define NAME_BEHIND(bytes) .name_at = sizeof(struct fuse_in_header) + (bytes)
@@ -96,10 +97,30 @@ void mount__call_begin(struct mount_request *r)
 	fiber_set_trace(&r->trace);
 }
 
+const char *mount__call_name(void)
+{
+	return name_of(mount__request());
+}
+
+static void note_answer(const struct mount_request *r, uint64_t tag)
+{
+	struct mount_checked *c = &r->mount->calls->checked;
+	const struct fuse_in_header *h = head_of(r);
+
+	if (!r->view && name_of(r))
+		mount__checked_note(c, mount__checked_key(c, h->nodeid, name_of(r)), h->pid, tag);
+}
+
+void mount__call_missed(void)
+{
+	note_answer(mount__request(), 0);
+}
+
 void mount__call_found(const struct fs_attr *a)
 {
 	struct mount_request *r = mount__request();
 
+	note_answer(r, fs_caller_tag(a));
 	r->found_dir = S_ISDIR(a->mode);
 	busy_learn(&r->mount->calls->busy, a->ino, head_of(r)->nodeid, name_of(r), r->found_dir);
 }
@@ -150,6 +171,7 @@ void mount__calls_new(struct mount *mt)
 	struct mount_calls *c = mem_must_alloc(sizeof(*c));
 
 	tracer_init(&c->tracer, loop_env(mt->loop), mt->cfg->options->slow_ns);
+	c->checked.seed = env_random(c->tracer.env);
 	c->tracer.log = slow_log;
 	c->started_ns = c->window_ns = env_mono_ns(c->tracer.env);
 	mt->calls = c;

@@ -3,6 +3,7 @@
 #define PAXFS_MOUNT_MOUNT_CALLS_H
 
 #include "base/metric.h"
+#include "mount/mount_checked.h"
 #include "mount/mount_internal.h"
 #include "observe/recording/busy.h"
 
@@ -32,15 +33,19 @@ struct mount_calls {
 		bool warned;
 	} mapped[DIGEST_MAPPED_MAX]; /* the files written last */
 	uint32_t mapped_turn;	     /* index of the node to ask */
+
+	struct mount_checked checked;
 };
 
 /* ---- mount_calls.c ---- */
 const char *mount__kind_name(uint32_t kind); /* NULL: no call counts as this one */
 void mount__calls_new(struct mount *mt);
 void mount__calls_free(struct mount *mt);
-/* These four: from the request's fiber. */
+/* These: from the request's fiber. */
 void mount__call_begin(struct mount_request *r);
+const char *mount__call_name(void); /* the first one in the request, or NULL */
 void mount__call_found(const struct fs_attr *a); /* under the request's name */
+void mount__call_missed(void);			 /* a LOOKUP has found nothing */
 void mount__call_moved(uint64_t read_bytes, uint64_t written_bytes);
 void mount__call_end(struct mount_request *r);
 

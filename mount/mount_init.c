@@ -3,7 +3,7 @@
  * One flag lets files be mapped that are read and written past the page cache. Another one makes
  * SETXATTR say whether its caller may keep set-group-id. libfuse has both from 3.17 on. With older
  * versions the session sends through a function of ours, which adds them to libfuse's answer.
- * The flag that asks for SYNCFS always goes that way.
+ * The flags for SYNCFS and id-mapped mounts always go that way.
  */
 #include <linux/fuse.h>
 #include <string.h>
@@ -15,6 +15,7 @@
 #include "mount/handover/mount_takeover.h"
 
 #define DIRECT_IO_ALLOW_MMAP (1ull << 36) /* FUSE_DIRECT_IO_ALLOW_MMAP, from Linux 6.6 on */
+#define ALLOW_IDMAP	     (1ull << 40) /* FUSE_ALLOW_IDMAP, from Linux 6.12 on */
 #define HAS_SYNCFS	     (1ull << 44) /* FUSE_HAS_SYNCFS, from protocol 7.47 on */
 
 static uint64_t offered_flags(const struct mount_request *r)
@@ -86,6 +87,10 @@ static void ask_for_new_flags(struct mount *mt, struct fuse_conn_info *conn)
 	uint64_t offered = offered_flags(mt->current);
 	int err;
 
+	if (mt->cfg->options->idmap)
+		want |= ALLOW_IDMAP;
+	if (want & ALLOW_IDMAP & ~offered)
+		log_warn("option idmap needs Linux 6.12 or newer: id-mapped mounts will fail");
 	if (!(want & offered))
 		return;
 	err = fuse_session_custom_io(mt->session, &io, fuse_session_fd(mt->session));

@@ -97,6 +97,7 @@ static const struct flag flags[] = {
 	FLAG("lease", no_lease, false),
 	FLAG("nolease", no_lease, true),
 	FLAG("export", exported, true),
+	FLAG("idmap", idmap, true),
 	FLAG("debug", debug, true),
 };
 
@@ -329,6 +330,10 @@ int mount_options_parse(struct mount_options *o, const char *list, struct msg *m
 	o->lock_deferral_ns = o->has_session_timeout || o->deferral_ns ? 0 : DEFERRAL_NS;
 	if (!err && o->cache_fsync && o->no_lease)
 		return msg_set(m, ERR_USAGE, "option cache=fsync needs leases: leave out nolease");
+	if (!err && o->exported && o->idmap)
+		return msg_set(m, ERR_USAGE,
+			       "option idmap hides the users of an NFS server: use another mount for "
+			       "option export");
 	if (!err && o->exported && (o->cache_close || o->cache_fsync))
 		return msg_set(m, ERR_USAGE,
 			       "option export needs cache=strict: NFS and SMB servers acknowledge "

@@ -4,39 +4,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
+#include "mount/mount_calls.h"
+#include "mount/mount_ids.h"
 #include "mount/mount_status.h"
-
-#define PATH_SIZE 64u
-#define ID_COUNT  4u /* real, effective, saved, and that for file systems */
-
-static bool has_fs_id(const char *status, const char *field, uint32_t wanted)
-{
-	const char *at = strstr(status, field);
-	unsigned long id = 0;
-	char *end;
-
-	if (!at)
-		return false;
-	at += strlen(field);
-	for (unsigned i = 0; i < ID_COUNT; i++) {
-		id = strtoul(at, &end, 10);
-		at = end;
-	}
-	return id == wanted;
-}
-
-/* In another user namespace, capabilities count only for some inodes. */
-static bool shares_user_namespace(pid_t thread)
-{
-	char path[PATH_SIZE];
-	struct stat ours, theirs;
-
-	snprintf(path, sizeof(path), "/proc/%d/ns/user", thread);
-	return stat("/proc/self/ns/user", &ours) == 0 && stat(path, &theirs) == 0 &&
-	       ours.st_ino == theirs.st_ino;
-}
 
 static uint8_t protected_regular(void)
 {
@@ -50,21 +21,28 @@ static uint8_t protected_regular(void)
 
 /* overlayfs and nfsd act with credentials that /proc does not show. Their ids differ from those of
  * the thread, or they are root's. */
-static void take_status(struct mount_rights *r, const char *status)
+static bool shows_caller(const char *status, uint32_t uid, uint32_t gid, uint64_t *capabilities)
 {
 	const char *line = strstr(status, "\nCapEff:");
+
+	*capabilities = line ? strtoull(line + strlen("\nCapEff:"), NULL, 16) : 0;
+	return line && mount__status_id(status, "\nUid:") == uid &&
+	       mount__status_id(status, "\nGid:") == gid;
+}
+
+static void take_status(struct mount_rights *r, const char *status)
+{
 	uint64_t capabilities;
 
-	if (!line || !has_fs_id(status, "\nUid:", r->caller.uid) ||
-	    !has_fs_id(status, "\nGid:", r->caller.gid))
+	if (!shows_caller(status, r->caller.uid, r->caller.gid, &capabilities))
 		return;
 	mount__status_groups(status, &r->groups);
 	r->powers.groups = (const void *)r->groups.data;
 	r->powers.group_count = (uint32_t)(r->groups.len / sizeof(uint32_t));
 	r->powers.knows_groups = true;
-	if (!shares_user_namespace(mount__caller_pid(r->req)))
+	/* In another user namespace, capabilities count only for some inodes. */
+	if (!mount__ids_are_ours(mount__caller_pid(r->req)))
 		return;
-	capabilities = strtoull(line + strlen("\nCapEff:"), NULL, 16);
 	r->powers.overrides_modes = capabilities >> CAP_DAC_OVERRIDE & 1;
 	r->powers.owns_all = capabilities >> CAP_FOWNER & 1;
 	r->powers.unprivileged = capabilities == 0 && r->caller.uid != 0;
@@ -77,19 +55,59 @@ static const struct fs_powers *powers_of(struct fs_caller *c)
 
 	if (r->has_powers)
 		return &r->powers;
-	take_status(r, mount__status_read(mount__caller_pid(r->req), &text));
+	if (!mount__request()->mount->cfg->options->idmap) /* /proc has unmapped groups */
+		take_status(r, mount__status_read(mount__caller_pid(r->req), &text));
 	buf_release(&text);
 	r->powers.protected_regular = protected_regular();
 	r->has_powers = true;
 	return &r->powers;
 }
 
-static bool kernel_knows(struct fs_caller *c, fs_ino ino)
+/* Below another user namespace, overlayfs may have capabilities that the thread lacks. */
+static bool acts_as_owner(void *ctx, uint32_t owner)
 {
-	const struct mount *mt = fuse_req_userdata(container_of(c, struct mount_rights, caller)->req);
-	const struct mount_inode *e = mount__inode_find(mt->inodes, ino);
+	const struct fuse_in_header *h = mount__request()->buf.mem;
+	pid_t thread = (pid_t)h->pid;
+	struct buf text = BUF_INIT;
+	uint64_t capabilities;
+	bool is_shown = shows_caller(mount__status_read(thread, &text), h->uid, h->gid, &capabilities);
 
-	return e && e->lookups > 0;
+	(void)ctx;
+	buf_release(&text);
+	if (!is_shown)
+		return true;
+	if (!mount__ids_are_ours(thread))
+		return mount__id_inside(thread, "uid_map", owner) != FS_NO_ID;
+	return capabilities & (1u << CAP_FOWNER | 1u << CAP_CHOWN);
+}
+
+void mount__rights_of_owner(struct fs_writer *w, fuse_req_t req)
+{
+	if (w->uid != 0 && w->uid != FS_NO_ID && mount__caller_pid(req) && !mount__view())
+		w->acts_as_owner = acts_as_owner;
+}
+
+static void take_checked(struct fs_caller *c, unsigned index, fs_ino dir, const char *name)
+{
+	const struct mount_request *r = mount__request();
+	const struct fuse_in_header *h = r->buf.mem;
+	struct mount_checked *table = &r->mount->calls->checked;
+
+	c->checked[index].dir = dir;
+	c->checked[index].tag = mount__checked_take(table, mount__checked_key(table, dir, name), h->pid);
+}
+
+static void take_names(struct fs_caller *c)
+{
+	const struct fuse_in_header *h = mount__request()->buf.mem;
+	const struct fuse_rename_in *rename = (const void *)(h + 1);
+	bool renames = h->opcode == FUSE_RENAME || h->opcode == FUSE_RENAME2;
+	const char *name = mount__call_name();
+
+	if (renames || h->opcode == FUSE_UNLINK || h->opcode == FUSE_RMDIR)
+		take_checked(c, 0, h->nodeid, name);
+	if (renames)
+		take_checked(c, 1, rename->newdir, name + strlen(name) + 1);
 }
 
 struct fs_caller *mount__rights_init(struct mount_rights *r, fuse_req_t req)
@@ -101,10 +119,12 @@ struct fs_caller *mount__rights_init(struct mount_rights *r, fuse_req_t req)
 	r->caller = (struct fs_caller){.uid = who->uid,
 				       .gid = who->gid,
 				       .writer = mount__writer(&r->writer, req, NULL),
-				       .powers = powers_of,
-				       .kernel_knows = kernel_knows};
+				       .powers = powers_of};
 	/* Every change of a view passes through this kernel. */
-	return mt->cfg->options->default_permissions && !mount__view() ? &r->caller : NULL;
+	if (!mt->cfg->options->default_permissions || mount__view())
+		return NULL;
+	take_names(&r->caller);
+	return &r->caller;
 }
 
 void mount__rights_release(struct mount_rights *r)

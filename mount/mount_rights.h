@@ -17,5 +17,7 @@ struct mount_rights {
 /* When an operation begins. The result lies in @r; NULL: the call needs no check. */
 struct fs_caller *mount__rights_init(struct mount_rights *r, fuse_req_t req);
 void mount__rights_release(struct mount_rights *r);
+/* Lets fs refuse a chmod or chown by a former owner, if /proc shows the caller. */
+void mount__rights_of_owner(struct fs_writer *w, fuse_req_t req);
 
 #endif

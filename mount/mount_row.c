@@ -62,7 +62,9 @@ static bool parse_row(char *line, struct mount_row *out)
 	r.device = makedev(major, (unsigned)strtoul(minor + 1, NULL, 10));
 	r.root = next_field(&rest);
 	r.place = next_field(&rest);
-	r.flags = flags_of(next_field(&rest));
+	options = next_field(&rest);
+	r.flags = flags_of(options);
+	r.idmapped = lists(options, slice_str("idmapped"));
 	rest = tail + strlen(" - ");
 	r.type = next_field(&rest);
 	r.paxfs = mount_type_is_paxfs(r.type);

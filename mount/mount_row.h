@@ -16,7 +16,7 @@ struct mount_row {
 	const char *source; /* of paxfs: the endpoints, or fsname= */
 	const char *type;
 	uid_t owner;	    /* of FUSE: who has mounted it */
-	bool paxfs, autofs;
+	bool paxfs, autofs, idmapped;
 	/* ST_RDONLY, ST_NOSUID, ST_NODEV, ST_NOEXEC: the same bits as MS_... */
 	unsigned long flags;
 };

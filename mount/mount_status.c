@@ -7,14 +7,15 @@
 #include <unistd.h>
 
 #define PIECE_SIZE 4096u
+#define ID_COUNT   4u /* real, effective, saved, and that for file systems */
 
-const char *mount__status_read(pid_t thread, struct buf *out)
+const char *mount__proc_read(pid_t thread, const char *file, struct buf *out)
 {
 	char piece[PIECE_SIZE];
 	ssize_t len;
 	int fd;
 
-	snprintf(piece, sizeof(piece), "/proc/%d/status", thread);
+	snprintf(piece, sizeof(piece), "/proc/%d/%s", thread, file);
 	fd = open(piece, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return "";
@@ -24,6 +25,25 @@ const char *mount__status_read(pid_t thread, struct buf *out)
 	close(fd);
 	buf_add_u8(out, 0);
 	return len == 0 && buf_ok(out) ? (const char *)out->data : "";
+}
+
+const char *mount__status_read(pid_t thread, struct buf *out)
+{
+	return mount__proc_read(thread, "status", out);
+}
+
+uint32_t mount__status_id(const char *status, const char *field)
+{
+	const char *at = strstr(status, field);
+	unsigned long id = 0;
+	char *end;
+
+	if (!at)
+		return UINT32_MAX;
+	at += strlen(field);
+	for (unsigned i = 0; i < ID_COUNT; i++, at = end)
+		id = strtoul(at, &end, 10);
+	return (uint32_t)id;
 }
 
 void mount__status_groups(const char *status, struct buf *out)

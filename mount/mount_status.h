@@ -9,6 +9,9 @@
 /* Returns the text, which lies in @out; "" if /proc does not show the thread. The caller releases
  * @out in both cases. */
 const char *mount__status_read(pid_t thread, struct buf *out);
+const char *mount__proc_read(pid_t thread, const char *file, struct buf *out); /* any other file */
+/* The id for file systems in the line @field; UINT32_MAX without that line. */
+uint32_t mount__status_id(const char *status, const char *field);
 /* Appends the supplementary groups to @out, each as a uint32_t. */
 void mount__status_groups(const char *status, struct buf *out);
 

@@ -4,6 +4,8 @@
 #include "base/err.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/mount_calls.h"
+#include "mount/mount_ids.h"
+#include "mount/mount_rights.h"
 #include "mount/views/mount_views.h"
 
 static struct mount *mount_of(fuse_req_t req)
@@ -30,13 +32,21 @@ static bool refused(fuse_req_t req, const char *name)
 	return true;
 }
 
+static struct fs_writer writer_of(fuse_req_t req)
+{
+	struct fs_writer w = {
+		.in_group = mount__caller_keeps_setgid, .ctx = req, .uid = fuse_req_ctx(req)->uid};
+
+	mount__rights_of_owner(&w, req);
+	return w;
+}
+
 /* ---- operations ---- */
 
 void mount__setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const char *value,
 		     size_t size, int flags)
 {
-	const struct fs_writer w = {
-		.in_group = mount__caller_keeps_setgid, .ctx = req, .uid = fuse_req_ctx(req)->uid};
+	const struct fs_writer w = writer_of(req);
 	struct fs *fs = mount__fs_of(req);
 	unsigned f = 0;
 
@@ -62,7 +72,7 @@ static void reply_xattr(fuse_req_t req, int err, const struct buf *b, size_t siz
 /* It names the files of all users. */
 static int get_digest(fuse_req_t req, struct buf *out)
 {
-	uid_t uid = fuse_req_ctx(req)->uid;
+	uid_t uid = mount__ids_of(mount_of(req), mount__request()->buf.mem).uid;
 
 	if (uid != 0 && uid != geteuid())
 		return ERR_ACCESS;
@@ -147,12 +157,13 @@ void mount__listxattr(fuse_req_t req, fuse_ino_t ino, size_t size)
 void mount__removexattr(fuse_req_t req, fuse_ino_t ino, const char *name)
 {
 	struct fs *fs = mount__fs_of(req);
+	const struct fs_writer w = writer_of(req);
 	struct mount_pages *p;
 	int err;
 
 	if (refused(req, name))
 		return;
-	err = fs_removexattr(fs, ino, slice_str(name));
+	err = fs_removexattr_by(fs, ino, slice_str(name), &w);
 	p = mount__pages_here(ino);
 	if (p && is_capability(name))
 		p->lost_privileges = true;

@@ -39,7 +39,7 @@ _paxfs_mount_options() {
 		subdir= export snapshot= strictatime max_inodes= txn_memory= txn_max= control_dir=
 		cache=fsync cache=close cache=strict slow= nolease lease_cache= entry_timeout= attr_timeout=
 		default_permissions suid nosuid dev nodev exec noexec fsname= max_background= locallocks
-		session_timeout= readahead= data_cache= keyfile= store_owner= metrics= filefence debug" \
+		session_timeout= readahead= data_cache= keyfile= store_owner= metrics= filefence idmap debug" \
 		-- "${cur##*,}")
 }
 

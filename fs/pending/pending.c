@@ -2,6 +2,7 @@
 #include "fs/pending/pending.h"
 
 #include "base/u64.h"
+#include "fs/rights/rights.h"
 
 #define SET_IDS (S_ISUID | S_ISGID)
 
@@ -314,6 +315,8 @@ int fs__pending_setattr(struct fs *fs, fs_ino ino, unsigned set, const struct fs
 	n = fs__node_find(fs, ino);
 	if (!setattr_may_wait(fs, n, set, in) || fs->epoch != epoch)
 		return before_setattr(fs, ino, set, in);
+	if (!fs__writer_may_set(w, set, in, a.uid, a.mode))
+		return ERR_PERM;
 	b = filling(n) ? filling(n) : fs__batch_new(fs, n, epoch);
 	add_setattr(fs, b, set, in, w);
 	fs__author_note(fs, &b->author);

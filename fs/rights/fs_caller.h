@@ -4,7 +4,11 @@
 #ifndef PAXFS_FS_RIGHTS_FS_CALLER_H
 #define PAXFS_FS_RIGHTS_FS_CALLER_H
 
+#include <sys/stat.h>
+
 #include "fs/fs.h"
+
+#define FS_NO_ID UINT32_MAX /* an unknown uid or gid */
 
 struct fs_powers { /* zeros: nothing is known */
 	const uint32_t *groups;
@@ -18,10 +22,19 @@ struct fs_powers { /* zeros: nothing is known */
 struct fs_caller { /* the calls borrow it, and all that it points to */
 	uint32_t uid, gid;
 	const struct fs_writer *writer; /* of FS_O_TRUNC */
-	/* Neither blocks. The first is asked only where uid and gid do not decide. */
+	/* It never blocks, and is asked only where uid and gid do not decide. */
 	const struct fs_powers *(*powers)(struct fs_caller *c);
-	bool (*kernel_knows)(struct fs_caller *c, fs_ino ino);
+	struct { /* the inodes that the kernel lets this call take out of their directories */
+		fs_ino dir;
+		uint64_t tag; /* 0: none, or unknown */
+	} checked[2];
 };
+
+/* The kernel gives inodes with equal tags the same verdict when they lose a name. */
+static inline uint64_t fs_caller_tag(const struct fs_attr *a)
+{
+	return S_ISDIR(a->mode) ? a->ino : ~((uint64_t)a->uid * ((uint64_t)FS_NO_ID + 1) + a->gid);
+}
 
 /* As in fs.h, which is the same as a NULL @c. Further errors: ERR_ACCESS, ERR_PERM; and ERR_CONFLICT
  * if only the kernel can judge, by another lookup. */
@@ -33,5 +46,7 @@ int fs_rmdir_for(struct fs *fs, struct fs_caller *c, fs_ino parent, struct slice
 /* @whiteout: as for fs_rename_whiteout, or NULL. */
 int fs_rename_for(struct fs *fs, struct fs_caller *c, const struct fs_cred *whiteout, fs_ino parent,
 		  struct slice name, fs_ino new_parent, struct slice new_name, unsigned flags);
+/* ERR_PERM if @name is an ACL, and @w is not the owner and does not act as one. */
+int fs_removexattr_by(struct fs *fs, fs_ino ino, struct slice name, const struct fs_writer *w);
 
 #endif

@@ -56,6 +56,13 @@ int fs__caller_may_open(struct fs *fs, struct fs_caller *c, fs_ino parent, fs_in
 /* @moves_away: to another directory. Unless @n is @fresh, it judges by hints, and refuses only with
  * ERR_CONDITION. */
 int fs__caller_may_unname(struct fs_actor *by, const struct fs_name *n, bool moves_away, bool fresh);
+/* May @w make this change to an inode with that owner and mode? @w may be NULL; for an ACL, @in is. */
+bool fs__writer_may_set(const struct fs_writer *w, unsigned set, const struct fs_attr *in,
+			uint32_t owner, uint32_t mode);
+/* Judges the hint @rec likewise, and makes @op rely on it. Only a new look leads to ERR_PERM.
+ * ERR_ABORTED: @rec was outdated, and is fresh now. */
+int fs__if_writer_may_set(struct fs_op *op, const struct fs_writer *w, unsigned set,
+			  const struct fs_attr *in, fs_ino ino, struct fs_inode *rec);
 
 /* ---- calls of fs.h, for an actor ---- */
 

@@ -25,6 +25,8 @@ static unsigned sure_rights(const struct fs_caller *c, const struct fs_inode *re
 		return (perm & S_IRWXU) / S_IXUSR;
 	if (rec->xattrs & FS_HAS_ACCESS_ACL)
 		return 0;
+	if (c->uid == FS_NO_ID)
+		return perm / S_IXUSR & group & perm;
 	return c->gid == rec->gid ? group : group & perm;
 }
 
@@ -81,6 +83,31 @@ int fs__caller_may_open(struct fs *fs, struct fs_caller *c, fs_ino parent, fs_in
 	return err ? err : may_access(fs, c, ino, &rec, want);
 }
 
+static bool kernel_has_checked(struct fs *fs, const struct fs_caller *c, const struct fs_name *n,
+			       const struct fs_inode *rec)
+{
+	struct fs_attr a;
+
+	fs__attr(fs, n->entry.ino, rec, &a);
+	for (size_t i = 0; i < sizeof(c->checked) / sizeof(*c->checked); i++)
+		if (c->checked[i].dir == n->dir && c->checked[i].tag &&
+		    c->checked[i].tag == fs_caller_tag(&a))
+			return true;
+	return false;
+}
+
+/* The name may be younger than a chmod of its directory. In doubt, the kernel's check stands if
+ * the directory is as its hint shows it. Renews @dir. */
+static int recheck_dir(struct fs *fs, struct fs_caller *c, fs_ino ino, struct fs_inode *dir)
+{
+	const struct fs_inode seen = *dir;
+	int err = inode_shown(fs, ino, true, dir);
+
+	if (!err)
+		err = may_access(fs, c, ino, dir, FS_MAY_WRITE | FS_MAY_SEARCH);
+	return err == ERR_CONFLICT && dir->perm_version == seen.perm_version ? 0 : err;
+}
+
 /* overlayfs has its caller's ids, but its mounter's capabilities. It needs them for whiteouts, and
  * in its work directory, which has mode 000. */
 static int may_unname(struct fs *fs, struct fs_caller *c, const struct fs_name *n, bool reparents,
@@ -88,26 +115,25 @@ static int may_unname(struct fs *fs, struct fs_caller *c, const struct fs_name *
 {
 	struct fs_inode dir, rec;
 	bool sticky;
-	int err = inode_shown(fs, n->dir, fresh, &dir);
+	int err = inode_shown(fs, n->dir, false, &dir);
 
 	if (err || (dir.perm & ACCESSPERMS) == 0)
 		return err;
-	if (fresh) /* the name may be younger than a chmod of its directory */
-		err = may_access(fs, c, n->dir, &dir, FS_MAY_WRITE | FS_MAY_SEARCH);
-	if (err && err != ERR_CONFLICT) /* in doubt, the kernel's check of the directory stands */
+	if (fresh)
+		err = recheck_dir(fs, c, n->dir, &dir);
+	if (err)
 		return err;
 	sticky = dir.perm & S_ISVTX && dir.uid != c->uid;
 	if (!sticky && !reparents)
 		return 0;
 	err = inode_shown(fs, n->entry.ino, fresh, &rec);
-	if (!err && rec.type == FS_TYPE(S_IFCHR) && rec.rdev == 0)
-		return 0;
-	if (!err && sticky && rec.uid != c->uid && !c->powers(c)->owns_all)
+	if (err || kernel_has_checked(fs, c, n, &rec) || (rec.type == FS_TYPE(S_IFCHR) && rec.rdev == 0))
+		return err;
+	if (sticky && rec.uid != c->uid && !c->powers(c)->owns_all)
 		err = c->powers(c)->unprivileged ? ERR_PERM : ERR_CONFLICT;
 	if (!err && reparents)
 		err = may_access(fs, c, n->entry.ino, &rec, FS_MAY_WRITE);
-	/* Else a caller with unknown powers could never use them. */
-	return err == ERR_CONFLICT && c->kernel_knows(c, n->entry.ino) ? 0 : err;
+	return err;
 }
 
 int fs__caller_may_unname(struct fs_actor *by, const struct fs_name *n, bool moves_away, bool fresh)
@@ -122,4 +148,45 @@ int fs__caller_may_unname(struct fs_actor *by, const struct fs_name *n, bool mov
 	if (!fresh && (err == ERR_ACCESS || err == ERR_PERM || err == ERR_CONFLICT))
 		return ERR_CONDITION;
 	return err;
+}
+
+/* ---- chmod, chown, utimes: the kernel goes by the last owner that it saw, however long ago ---- */
+
+#define OWNERS_OR_TIMES (FS_SET_OWNERS | FS_SET_ATIME | FS_SET_MTIME)
+
+static bool needs_owner(const struct fs_writer *w, unsigned set)
+{
+	return w && w->acts_as_owner && set & (FS_SET_MODE | OWNERS_OR_TIMES);
+}
+
+/* The kernel removes set-id bits in the name of any writer. */
+static bool only_drops_setid(unsigned set, const struct fs_attr *in, uint32_t mode)
+{
+	return in && !(set & OWNERS_OR_TIMES) && (in->mode & ALLPERMS & ~mode) == 0 &&
+	       (mode & (S_ISVTX | ACCESSPERMS) & ~in->mode) == 0;
+}
+
+bool fs__writer_may_set(const struct fs_writer *w, unsigned set, const struct fs_attr *in,
+			uint32_t owner, uint32_t mode)
+{
+	return !needs_owner(w, set) || w->uid == owner || only_drops_setid(set, in, mode) ||
+	       w->acts_as_owner(w->ctx, owner);
+}
+
+int fs__if_writer_may_set(struct fs_op *op, const struct fs_writer *w, unsigned set,
+			  const struct fs_attr *in, fs_ino ino, struct fs_inode *rec)
+{
+	if (!needs_owner(w, set))
+		return 0;
+	if (!fs__writer_may_set(w, set, in, rec->uid, rec->perm)) {
+		int err = fs__inode_get(op->fs, ino, rec);
+
+		if (err)
+			return err;
+		return fs__writer_may_set(w, set, in, rec->uid, rec->perm) ? ERR_ABORTED : ERR_PERM;
+	}
+	fs__if_inode_u64(op, ino, FS_F_UID, rec->uid);
+	if (w->uid != rec->uid || set & FS_SET_OWNERS)
+		fs__if_inode_u64(op, ino, FS_F_PERM, rec->perm);
+	return 0;
 }

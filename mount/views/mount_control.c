@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "mount/handover/mount_takeover.h"
+#include "mount/mount_ids.h"
 #include "mount/views/mount_views.h"
 
 #define STUB_TARGET "../../.." /* from txn/ID/root */
@@ -57,7 +58,7 @@ static bool attr_of(struct mount *mt, uint64_t node, struct fuse_attr *a)
 					: v		     ? S_IFDIR | 0700
 							     : S_IFDIR | 0755,
 				.nlink = 1,
-				.uid = v ? v->uid : geteuid(),
+				.uid = v ? v->owner : geteuid(),
 				.gid = v ? v->gid : getegid(),
 				.blksize = CONTROL_READ_MIN};
 	a->atime = a->mtime = a->ctime = (uint64_t)mt->views->started_s;
@@ -190,10 +191,10 @@ static void close_channel(const struct mount_request *r, uint64_t fh)
 
 static void open_channel(const struct mount_request *r)
 {
-	const struct fuse_ctx who = {.uid = head_of(r)->uid, .gid = head_of(r)->gid};
+	const struct fuse_ctx who = mount__ids_of(r->mount, head_of(r));
 	struct fuse_open_out out = {.open_flags = FOPEN_DIRECT_IO | FOPEN_NONSEEKABLE | FOPEN_STREAM};
 	struct mount_channel *c = NULL;
-	int errnum = mount__channel_open(r->mount, &who, &c);
+	int errnum = who.uid == FS_NO_ID ? EACCES : mount__channel_open(r->mount, &who, &c);
 
 	out.fh = c ? mount__handle_new(r, HANDOVER_CHANNEL, NODE_CHANNEL, 0, c) : 0;
 	if (!send_reply(r, errnum, &out, sizeof(out)) && c)

@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "mount/handover/mount_saved.h"
+#include "mount/mount_ids.h"
 #include "mount/views/mount_views.h"
 
 #define OPEN_MAX   16u /* file systems, unless more are in use; each has about 1 MiB of hints */
@@ -255,6 +256,13 @@ uint64_t mount__snapshot_ino(const struct mount_snapshot *s, fs_ino ino)
 	       (ino & ((1ull << SNAPSHOT_INO_BITS) - 1));
 }
 
+static bool comes_from_admin(const struct mount *mt, const struct fuse_in_header *h)
+{
+	uid_t uid = mount__ids_of(mt, h).uid;
+
+	return uid == 0 || uid == geteuid();
+}
+
 /* The kernel asks for the root's attributes whenever a path passes through it. */
 bool mount__snapshot_admits(const struct mount_snapshot *s, const struct fuse_in_header *h)
 {
@@ -271,7 +279,7 @@ bool mount__snapshot_admits(const struct mount_snapshot *s, const struct fuse_in
 	case FUSE_LISTXATTR: break;
 	default: return true; /* a change, or the use of an open file */
 	}
-	return (s->published && !s->secluded) || h->uid == 0 || h->uid == geteuid();
+	return (s->published && !s->secluded) || comes_from_admin(s->view.mount, h);
 }
 
 void mount__snapshot_use(struct mount_snapshot *s)

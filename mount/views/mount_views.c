@@ -16,6 +16,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/mount_ids.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/handover/handover_state.h"
 
@@ -212,6 +213,7 @@ int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *
 	const struct mount_options *o = mt->cfg->options;
 	struct fs_view_options options = {.bytes_max = (uint64_t)o->txn_memory_mib << 20,
 					  .top = mt->top};
+	const struct fuse_ctx stored = mount__ids_as_stored(mt, *who);
 	struct fs_view *view;
 	struct mount_view *v;
 	uint32_t count = 0;
@@ -240,7 +242,8 @@ int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *
 				 .id = ++mt->views->last_id,
 				 .begun_ns = now_ns(mt),
 				 .uid = who->uid,
-				 .gid = who->gid,
+				 .owner = stored.uid,
+				 .gid = stored.gid,
 				 .view = view,
 				 .fs = fs_view_fs(view)};
 	snprintf(v->label, sizeof(v->label), "%s", label);

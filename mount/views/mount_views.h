@@ -63,6 +63,7 @@ struct mount_view {
 	uint32_t uid, gid, pid;
 	char label[CONTROL_LABEL_MAX + 1];
 	enum mount_view_state state;
+	uint32_t owner;		      /* of its directory, as `gid` is; may be mapped */
 	struct mount_channel *holder; /* or NULL */
 	bool abandoned;		      /* by its holder, during a commit */
 	bool over_limit;	      /* of its user's memory */

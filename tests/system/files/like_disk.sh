@@ -27,10 +27,25 @@ keeps_setgid() (
 		sh -c 'setfacl -m u:61002:rx dir && echo x >>file'
 	[ "$(stat -c %a dir file | xargs)" = "2770 2660" ]
 )
+chgrp_drops_setgid() (
+	cd "$1"
+	install -o 61001 -g 61002 -m 2660 /dev/null member
+	install -o 61001 -g 61003 -m 2660 /dev/null outsider
+	setpriv --reuid 61001 --regid 61001 --groups 61002 chgrp 61001 member outsider
+	[ "$(stat -c %a member outsider | xargs)" = "2660 660" ]
+)
 removes_by_capability() (
 	cd "$1"
 	install -o 61002 /dev/null file
 	setpriv --reuid 61001 --inh-caps +fowner --ambient-caps +fowner rm -f file
+)
+gains_nothing_by_namespace() (
+	cd "$1"
+	install -d -o 61001 -g 61002 -m 2770 dir
+	setfattr -n trusted.name dir
+	setpriv --reuid 61001 --regid 61001 --clear-groups \
+		unshare -r sh -c 'setfacl -m u:0:rx dir && ! getfattr -m - dir 2>&1 | grep trusted'
+	[ "$(stat -c %a dir)" = 770 ]
 )
 replaces_lower_files() {
 	mkdir "$1"/{upper,work}
@@ -50,7 +65,15 @@ test_start() {
 test_dirty_pages_are_no_holes() { in_each_mode "$PROG/likedisk" holes; }
 test_dirty_pages_in_a_transaction() { "$PAXFS" txn --mount "$MNT" -- "$PROG/likedisk" holes "$MNT" "$MNT"; }
 test_users_race_for_names() { in_each_mode "$PROG/likedisk" names; }
+test_copies_have_dirty_pages() {
+	in_each_mode "$PROG/likedisk" copies
+	"$PAXFS" txn --mount "$MNT" -- "$PROG/likedisk" copies "$MNT" "$MNT"
+}
+test_user_namespaces_race_for_names() { in_each_mode "$PROG/likedisk" namespaces; }
+test_a_user_namespace_gives_no_rights() { in_each_mode gains_nothing_by_namespace; }
+test_a_former_owner_changes_no_mode() { in_each_mode "$PROG/likedisk" former_owner; }
 test_a_capability_passes_the_sticky_bit() { in_each_mode removes_by_capability; }
+test_an_outsiders_chgrp() { in_each_mode chgrp_drops_setgid; }
 test_many_groups() { in_each_mode keeps_setgid; }
 test_a_user_of_overlayfs_replaces_whiteouts() {
 	install -d -m 1777 "$T/lower/tmp" "$T/side-0"

@@ -4,16 +4,20 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <pthread.h>
+#include <sched.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #define MIB	     (1L << 20)
+#define PAGE	     4096
 #define ROUNDS	     20
 #define FIRST_USER   61001u
 #define EXPECT(fact) expect(fact, __LINE__, #fact)
@@ -72,6 +76,40 @@ static void holes(void)
 	EXPECT(lseek(reader, 0, SEEK_DATA) == 0);
 }
 
+/* Only the mapping keeps the file open for writing. Each call meets a new dirty page. */
+static void copies(void)
+{
+	static _Alignas(PAGE) char page[PAGE];
+	int fd = open_on(0, "from", O_WRONLY), to = open_on(0, "to", O_RDWR), direct;
+	struct stat st;
+	char *map;
+
+	EXPECT(ftruncate(fd, 4 * MIB) == 0 && close(fd) == 0 && fstatat(dirs[0], "from", &st, 0) == 0);
+	fd = open_on(0, "from", O_RDWR);
+	map = mmap(NULL, 4 * MIB, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+	EXPECT(map != MAP_FAILED && close(fd) == 0);
+	fd = open_on(0, "from", O_RDONLY);
+	direct = open_on(0, "from", O_RDONLY | O_DIRECT);
+	map[3 * MIB] = 'a';
+	EXPECT(fstatat(dirs[0], "from", &st, 0) == 0 && st.st_blocks > 0);
+	EXPECT(linkat(dirs[0], "from", dirs[0], "link", 0) == 0);
+	EXPECT(fstat(fd, &st) == 0 && st.st_blocks > 0);
+	EXPECT(lseek(direct, 0, SEEK_DATA) == 3 * MIB);
+	map[2 * MIB] = 'b';
+	EXPECT(copy_file_range(fd, &(off_t){2 * MIB}, to, NULL, PAGE, 0) == PAGE);
+	EXPECT(pread(to, page, 1, 0) == 1 && *page == 'b');
+	map[MIB] = 'c';
+	EXPECT(sendfile(to, fd, &(off_t){MIB}, PAGE) == PAGE);
+	EXPECT(pread(to, page, 1, PAGE) == 1 && *page == 'c');
+	map[0] = 'd';
+	EXPECT(pread(direct, page, PAGE, 0) == PAGE && *page == 'd');
+}
+
+static void become(uid_t user)
+{
+	EXPECT(setgroups(0, NULL) == 0 && setgid(user) == 0 && setuid(user) == 0);
+}
+
 /* Both users want each name, and only one may get it. */
 static void race_for_names(int side)
 {
@@ -79,7 +117,7 @@ static void race_for_names(int side)
 	char name[32];
 	struct stat st;
 
-	EXPECT(setgroups(0, NULL) == 0 && setgid(user) == 0 && setuid(user) == 0);
+	become(user);
 	for (int i = 0; i < ROUNDS; i++) {
 		const char *own = side ? "b" : "a";
 		int fd, failed;
@@ -103,12 +141,60 @@ static void names(void)
 	on_both_sides(race_for_names);
 }
 
+/* Each user has all capabilities, but for no inode. Each kernel has both files. */
+static void race_in_namespace(int side)
+{
+	become(FIRST_USER + (uid_t)side);
+	EXPECT(unshare(CLONE_NEWUSER) == 0);
+	for (int i = 0; i < ROUNDS; i++) {
+		const char *own = side ? "b" : "a";
+		struct stat theirs, now;
+		char name[32];
+		int failed;
+
+		snprintf(name, sizeof(name), "renamed%d", i);
+		close(open_on(side, own, O_WRONLY));
+		pthread_barrier_wait(gate);
+		EXPECT(fstatat(dirs[side], side ? "a" : "b", &theirs, 0) == 0);
+		pthread_barrier_wait(gate);
+		failed = renameat(dirs[side], own, dirs[side], name);
+		EXPECT(!failed || errno == EPERM);
+		pthread_barrier_wait(gate);
+		EXPECT(fstatat(dirs[side], name, &now, 0) == 0);
+		EXPECT((now.st_ino != theirs.st_ino) == !failed);
+	}
+}
+
+static void namespaces(void)
+{
+	on_both_sides(race_in_namespace);
+}
+
+static void former_owner(void)
+{
+	int fd = open_on(0, "f", O_WRONLY);
+
+	EXPECT(fchown(fd, FIRST_USER, FIRST_USER) == 0 && fsync(fd) == 0);
+	EXPECT(fchownat(dirs[1], "f", 0, 0, 0) == 0);
+	become(FIRST_USER);
+	EXPECT(fchmod(fd, ACCESSPERMS) < 0 && errno == EPERM);
+	EXPECT(futimens(fd, (struct timespec[2]){{0}}) < 0 && errno == EPERM);
+	EXPECT(fchmod(fd, S_ISUID | ACCESSPERMS) < 0 && errno == EPERM);
+	EXPECT(unshare(CLONE_NEWUSER) == 0);
+	EXPECT(fchmod(fd, ACCESSPERMS) < 0 && errno == EPERM);
+	EXPECT(fremovexattr(fd, "system.posix_acl_access") < 0 && errno == EPERM);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct {
 		const char *name;
 		void (*run)(void);
-	} cases[] = {{"holes", holes}, {"names", names}};
+	} cases[] = {{"holes", holes},
+		     {"copies", copies},
+		     {"names", names},
+		     {"namespaces", namespaces},
+		     {"former_owner", former_owner}};
 	pthread_barrierattr_t shared;
 
 	gate = mmap(NULL, sizeof(*gate), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);

@@ -5,7 +5,6 @@
 enum { ME = 7, STRANGER = 8 };
 
 static struct fs_powers powers;
-static bool is_known;
 static struct fsx_mount *other;
 static fs_ino dir;
 
@@ -15,14 +14,7 @@ static const struct fs_powers *get_powers(struct fs_caller *c)
 	return &powers;
 }
 
-static bool kernel_knows(struct fs_caller *c, fs_ino ino)
-{
-	(void)c;
-	(void)ino;
-	return is_known;
-}
-
-static struct fs_caller me = {.uid = ME, .gid = ME, .powers = get_powers, .kernel_knows = kernel_knows};
+static struct fs_caller me = {.uid = ME, .gid = ME, .powers = get_powers};
 
 static fs_ino give(fs_ino ino, uint32_t owner, uint32_t mode)
 {
@@ -50,7 +42,7 @@ static void look_at_mine(struct fsx_mount *m, const char *name, uint32_t mode)
 static void begin(struct fsx_mount *m, uint32_t mode)
 {
 	powers = (struct fs_powers){.knows_groups = true, .unprivileged = true};
-	is_known = false;
+	me.checked[1].dir = 0;
 	other = fsx_mount(m->x);
 	dir = give(fsc_mkdir(other, FS_ROOT_INO, "dir"), 0, mode);
 	fsc_attr(m, dir);
@@ -122,7 +114,10 @@ FSC_CASE(the_sticky_bit_protects_a_new_inode)
 	CHECK_OK(fs_unlink_for(m->fs, &me, dir, slice_str("f")));
 	powers = (struct fs_powers){0};
 	CHECK_ERR(move(m, "mine", dir, "late", 0), ERR_CONFLICT);
-	is_known = true;
+	me.checked[1].dir = dir;
+	me.checked[1].tag = fs_caller_tag(&(struct fs_attr){.uid = ME, .gid = ME});
+	CHECK_ERR(move(m, "mine", dir, "late", 0), ERR_CONFLICT);
+	me.checked[1].tag = fs_caller_tag(&(struct fs_attr){.uid = STRANGER, .gid = STRANGER});
 	CHECK_OK(move(m, "mine", dir, "late", 0));
 }
 
@@ -140,6 +135,51 @@ FSC_CASE(directories_must_be_writable)
 	give(dir, 0, 0755);
 	plant("f", STRANGER, 0600);
 	CHECK_ERR(fs_unlink_for(m->fs, &me, dir, slice_str("f")), ERR_ACCESS);
+}
+
+FSC_CASE(a_changed_directory_goes_back_to_the_kernel)
+{
+	begin(m, 0775);
+	powers = (struct fs_powers){0};
+	look_at_mine(m, "f", 0600);
+	plant("f", STRANGER, 0600);
+	CHECK_OK(fs_unlink_for(m->fs, &me, dir, slice_str("f")));
+	look_at_mine(m, "f", 0600);
+	give(dir, 0, 0);
+	plant("f", STRANGER, 0600);
+	CHECK_ERR(fs_unlink_for(m->fs, &me, dir, slice_str("f")), ERR_CONFLICT);
+}
+
+static bool never(void *ctx, uint32_t owner)
+{
+	(void)ctx;
+	(void)owner;
+	return false;
+}
+
+static const struct fs_writer writer = {.uid = ME, .acts_as_owner = never};
+
+static int set_mode(struct fsx_mount *m, fs_ino ino, uint32_t mode)
+{
+	return fs_setattr_by(m->fs, ino, FS_SET_MODE, &(struct fs_attr){.mode = mode}, &writer, NULL);
+}
+
+FSC_CASE(a_former_owner_changes_no_mode)
+{
+	struct slice acl = slice_str("system.posix_acl_access");
+	fs_ino ino;
+
+	begin(m, 0777);
+	ino = plant("f", ME, 0755);
+	CHECK_OK(set_mode(m, ino, 0777));
+	give(ino, STRANGER, 04777);
+	CHECK_ERR(set_mode(m, ino, 06777), ERR_PERM);
+	CHECK_ERR(fs_removexattr_by(m->fs, ino, acl, &writer), ERR_PERM);
+	CHECK_OK(set_mode(m, ino, 0777)); /* as before a write */
+	give(ino, STRANGER, 0700);
+	CHECK_ERR(set_mode(m, ino, 0777), ERR_PERM);
+	give(ino, ME, 0700); /* a hint must not refuse */
+	CHECK_OK(set_mode(m, ino, 0777));
 }
 
 FSC_CASE(the_checks_need_no_request)
@@ -160,6 +200,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(create_opens_only_regular_files),
 	CHECK_TEST(the_sticky_bit_protects_a_new_inode),
 	CHECK_TEST(directories_must_be_writable),
+	CHECK_TEST(a_changed_directory_goes_back_to_the_kernel),
+	CHECK_TEST(a_former_owner_changes_no_mode),
 	CHECK_TEST(the_checks_need_no_request),
 };
 CHECK_MAIN(tests)

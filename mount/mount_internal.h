@@ -12,6 +12,7 @@
 #include "base/trace.h"
 #include "fs/fs.h"
 #include "kv/kv.h"
+#include "mount/cache/mount_answers.h"
 #include "mount/mount.h"
 #include "net/loop.h"
 
@@ -48,8 +49,9 @@ struct mount_root { /* mount_root.c */
 #define MOUNT_TOLD 65536u
 struct mount_told { /* mount_attrs.c: from the last answer about an inode */
 	uint64_t hash;	 /* of the attributes */
+	uint64_t serial; /* of mount_answers, when the stage began; 0: earlier answers are taken */
 	uint64_t due_ns; /* the next stage may begin */
-	uint32_t thread; /* that got it; 0: unknown */
+	pid_t thread;	 /* that got it; 0: unknown */
 	enum {
 		TOLD_NEW,     /* calls from before the change may be under way */
 		TOLD_SETTLED, /* this request may have been the last of them */
@@ -64,7 +66,7 @@ struct mount_backoff { /* mount_attrs.c: calls had to wait for timeouts */
 };
 
 #define MOUNT_IO_FILES 16u
-struct mount_io_file { /* mount_threads.c: /proc/TID/io */
+struct mount_io_file { /* mount_kernel.c: /proc/TID/io */
 	pid_t thread; /* 0: none */
 	int fd;
 	int call_fd;	  /* /proc/TID/syscall */
@@ -141,6 +143,8 @@ struct mount {
 		struct fs_stats seen;
 		uint64_t shrank_ns;
 	} queue;
+	const struct mount_kernel *kernel;
+	struct mount_answers answers;
 	struct { /* mount_attrs.c */
 		struct mount_timed *timed;
 		uint32_t running;		 /* those that still need a notice */
@@ -150,8 +154,8 @@ struct mount {
 	} attrs;
 	struct { /* mount_names.c */
 		struct mount_notes *notes; /* NULL: none so far */
-		/* MOUNT_NAMES threads, or 0, that have got a name and may not have run since. Memory
-		 * that outlives the process may be put here before the first request. */
+		/* MOUNT_NAMES threads, or 0, that have got a name and may not have run since. They
+		 * lie in memory that outlives the process. */
 		pid_t *threads;
 		uint64_t given, waits;
 	} names;
@@ -220,6 +224,7 @@ struct mount_request {
 	bool kills_setgid;   /* a SETXATTR, by the kernel's judgement of its caller */
 	struct mount_view *view; /* NULL: the live tree */
 	struct mount_view_use use;
+	struct mount_answer *answer; /* in the record, during the operation; or NULL */
 	uint64_t interrupted_ns; /* when the kernel said so; 0: it has not */
 	unsigned signal_rounds;
 	const struct fs_lock_wait *lock_wait; /* while it waits for a lock */
@@ -289,8 +294,7 @@ void mount__queue_ended(struct mount *mt);
 
 /* ---- mount_attrs.c: attributes that the kernel keeps ---- */
 #define MOUNT_KEPT_NS (20 * NS_PER_MS) /* the timeout of attributes and names */
-uint64_t mount__kernel_ns(void);       /* moves with the ticks by which the kernel counts timeouts */
-uint64_t mount__timeout_end_ns(void);  /* of one that has begun by now */
+uint64_t mount__timeout_end_ns(const struct mount *mt); /* of one that has begun by now */
 /* Only these two wait, for the end of a timeout. The first precedes a change whose answer has the
  * inode's attributes, so that they need not grow old in the second. True: it has waited. */
 void mount__attrs_before_change(struct mount *mt, fs_ino ino);
@@ -307,16 +311,15 @@ struct mount_name {
 	fs_ino parent;
 	const char *name; /* borrowed */
 };
-void mount__names_caller_ran(fuse_req_t req); /* when LOOKUP or GETATTR begins */
 /* Last before LOOKUP or GETATTR answers with @a: waits for wrong names. 0 or ERR_INTERRUPTED. */
 int mount__names_gate(struct mount *mt, const struct fs_attr *a);
 /* Right before an answer with an entry, whose reference is counted: its timeout in the live tree. */
 uint64_t mount__names_timeout_ns(struct mount *mt, const struct fs_attr *a);
 /* Right before the answer to a successful RENAME; or to RMDIR, with a zeroed @to. */
 void mount__names_moved(struct mount *mt, struct mount_name from, struct mount_name to, bool exchange);
-/* Before the first request: waits until the names that an earlier process gave have timed out. */
-int mount__names_outwait(struct mount *mt);
-void mount__names_stop(struct mount *mt); /* from the drainer, after the last request */
+void mount__names_taken(struct mount *mt, uint64_t asked); /* the caller of that request has run */
+bool mount__names_sweep(struct mount *mt); /* ends notes that have timed out; true: some remain */
+void mount__names_free(struct mount *mt);
 
 /* ---- mount_full.c ---- */
 void mount__tell_full(struct mount *mt); /* a change got ERR_NOSPACE; never waits */

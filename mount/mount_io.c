@@ -17,7 +17,8 @@ static int refresh_pages(struct mount_pages *p)
 	struct mount *mt = p->mount;
 	int err;
 
-	if (p->readers == 0 || (!p->inode->filled && p->asked == p->done && p->threads.len == 0))
+	if (p->readers == 0 ||
+	    (!p->inode->filled && p->asked == p->done && TAILQ_EMPTY(&p->answers)))
 		return 0;
 	if (mt->pages.writes_waiting >= mt->cfg->options->max_background / 2) {
 		(void)mount__refresh_ask(p);

@@ -181,7 +181,9 @@ static void run_operation(struct mount_request *r)
 	r->mount->current = r;
 	mount__shorten_setxattr(r);
 	mount__call_begin(r);
+	mount__answer_begin(r);
 	fuse_session_process_buf(r->mount->session, &r->buf);
+	mount__answer_sent(r);
 	mount__call_end(r);
 	if (r->view)
 		mount__view_done(r->view, &r->use);

@@ -86,7 +86,7 @@ static void drain_main(void *arg)
 	mount__pins_stop(mt);
 	mount__full_stop(mt);
 	mount__dentries_stop(mt);
-	mount__names_stop(mt);
+	mount__answers_stop(mt);
 	close_fs(mt);
 	kv_client_close(mt->client);
 	mt->client = NULL;

@@ -1,5 +1,5 @@
 /* With -o cache=fsync the kernel keeps attributes for a moment, and the mount ends that time before
- * they change (docs/internals/leases.md, "The kernel's timeouts").
+ * they change (README.md; docs/internals/leases.md, "The kernel's timeouts").
  *
  * The kernel starts a timeout when the caller runs again, however late. So it counts as running
  * until a notice, which a sweep sends before the lease can end.
@@ -13,8 +13,8 @@
  */
 #include <errno.h>
 #include <linux/fuse.h>
-#include <time.h>
 
+#include "base/check.h"
 #include "base/mem.h"
 #include "base/random.h"
 #include "base/timeouts.h"
@@ -24,7 +24,7 @@
 
 #define SWEEP_NS   (FS_STABLE_NS - MOUNT_KEPT_NS)
 #define REPEAT_NS  NS_PER_MS
-#define STALL_NS   (100 * NS_PER_MS) /* by then, a caller has handled its answer */
+#define CALM_NS	   (100 * NS_PER_MS) /* without a timeout, because more changes may follow */
 #define BACKOFF_NS NS_PER_S	     /* without new timeouts, after a call had to wait */
 #define WAITS_MAX  6u		     /* in one backoff; then directories get no renewals either */
 #define TIMED_MAX  2048u	     /* RUNNING ones; bounds the time of a sweep */
@@ -35,25 +35,14 @@ _Static_assert(CLAIM_TRUST_NS + FS_STABLE_NS < CLAIM_GRACE_NS, "and before the c
 
 struct mount_timed {
 	struct fs_attr attr; /* that the kernel has */
-	uint64_t end_ns;     /* by mount__kernel_ns(), or RUNNING */
+	uint64_t end_ns;     /* by the kernel's clock, or RUNNING */
 	UT_hash_handle hh;
 };
 
-uint64_t mount__kernel_ns(void)
-{
-	struct timespec t;
-
-	(void)clock_gettime(CLOCK_MONOTONIC_COARSE, &t);
-	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
-}
-
 /* The kernel rounds a timeout up to ticks, and keeps an answer through the last one. */
-uint64_t mount__timeout_end_ns(void)
+uint64_t mount__timeout_end_ns(const struct mount *mt)
 {
-	struct timespec tick;
-
-	(void)clock_getres(CLOCK_MONOTONIC_COARSE, &tick);
-	return mount__kernel_ns() + MOUNT_KEPT_NS + 2 * (uint64_t)tick.tv_nsec;
+	return mt->kernel->now_ns() + MOUNT_KEPT_NS + 2 * mt->kernel->tick_ns();
 }
 
 static void sweep(struct env_timer *t)
@@ -79,12 +68,19 @@ static struct mount_timed *find(const struct mount *mt, fs_ino ino)
 	return t;
 }
 
-/* A notice without a range waits for no request, so the loop may send it. */
+/* The kernel may ignore the answers under way, so none of them proves that it has the attributes. */
+static void doubt(struct mount *mt, fs_ino ino)
+{
+	struct mount_told *told = &mt->attrs.told[ino % MOUNT_TOLD];
+
+	if (told->stage == TOLD_SETTLED || told->stage == TOLD_OFFERED)
+		*told = (struct mount_told){.hash = told->hash, .serial = told->serial};
+}
+
 static int notify(struct mount *mt, fs_ino ino)
 {
-	uint64_t id = mount__live_id(mt, ino);
-
-	return mt->stopping ? 0 : fuse_lowlevel_notify_inval_inode(mt->session, id, -1, 0);
+	doubt(mt, ino);
+	return mt->stopping ? 0 : mt->kernel->notify(mt, mount__live_id(mt, ino));
 }
 
 /* After ENOENT, either a FORGET is on its way, or an answer from which the kernel will make the
@@ -97,7 +93,8 @@ static void expire(struct mount *mt, struct mount_timed *t)
 		sweep_within(mt, REPEAT_NS);
 		return;
 	}
-	t->end_ns = mount__timeout_end_ns();
+	CHECK(mt->attrs.running > 0);
+	t->end_ns = mount__timeout_end_ns(mt);
 	mt->attrs.running--;
 }
 
@@ -105,6 +102,7 @@ void mount__attrs_expire(void *mount, fs_ino ino)
 {
 	struct mount_timed *t = find(mount, ino);
 
+	doubt(mount, ino);
 	if (t)
 		expire(mount, t);
 }
@@ -121,8 +119,9 @@ void mount__attrs_expire_place(struct mount *mt, uint16_t place)
 static void sweep_one(struct mount *mt, struct mount_timed *t)
 {
 	expire(mt, t);
-	if (!mt->stopping && mount__kernel_ns() < t->end_ns)
+	if (!mt->stopping && mt->kernel->now_ns() < t->end_ns)
 		return;
+	CHECK(t->end_ns != RUNNING);
 	HASH_DEL(mt->attrs.timed, t);
 	mem_free(t);
 }
@@ -159,11 +158,11 @@ static bool may_be_ignored(const struct fs_attr *a, const struct fs_attr *old)
 }
 
 /* The call may have made its change, so a signal must not end it. */
-static void sleep_until(uint64_t end_ns)
+static void sleep_until(const struct mount *mt, uint64_t end_ns)
 {
 	bool interrupted = false;
 
-	while (mount__kernel_ns() < end_ns) {
+	while (mt->kernel->now_ns() < end_ns) {
 		if (fiber_sleep(REPEAT_NS) != 0) {
 			interrupted = true;
 			fiber_interrupt_clear();
@@ -180,7 +179,7 @@ static struct mount_timed *find_unended(const struct mount *mt, fs_ino ino)
 
 	if (!t || mount__view() || mt->cfg->options->attr_timeout_ns)
 		return NULL;
-	return mount__kernel_ns() < t->end_ns ? t : NULL;
+	return mt->kernel->now_ns() < t->end_ns ? t : NULL;
 }
 
 static void stop_renewals(struct mount *mt, fs_ino ino)
@@ -194,11 +193,11 @@ static void outwait(struct mount *mt, const struct mount_timed *t)
 	struct mount_backoff *b = &mt->attrs.backoff[S_ISDIR(t->attr.mode)];
 	uint64_t end_ns = t->end_ns;
 
-	if (mount__kernel_ns() >= b->end_ns)
-		*b = (struct mount_backoff){.end_ns = mount__kernel_ns() + BACKOFF_NS};
+	if (mt->kernel->now_ns() >= b->end_ns)
+		*b = (struct mount_backoff){.end_ns = mt->kernel->now_ns() + BACKOFF_NS};
 	b->waits++;
 	mount__attrs_expire_all(mt);
-	sleep_until(u64_min(end_ns, mount__timeout_end_ns()));
+	sleep_until(mt, u64_min(end_ns, mount__timeout_end_ns(mt)));
 }
 
 void mount__attrs_before_change(struct mount *mt, fs_ino ino)
@@ -220,7 +219,6 @@ bool mount__attrs_before_answer(struct mount *mt, const struct fs_attr *a)
 	stop_renewals(mt, a->ino);
 	if (may_be_ignored(a, &t->attr)) {
 		expire(mt, t);
-		(void)notify(mt, a->ino);
 		return false;
 	}
 	outwait(mt, t);
@@ -239,32 +237,50 @@ static uint64_t hash_of(const struct fs_attr *a)
 	return hash;
 }
 
-/* Notes this answer. True: the kernel has these attributes, and a notice can overtake the answer.
- * Soon after a change, late callers can make the kernel ignore an answer, or take an older one. */
+/* May @told go to its next stage? Only time can tell for a caller that /proc does not show. */
+static bool is_proven(struct mount *mt, struct mount_told *told, const struct mount_answer *now)
+{
+	if (told->stage == TOLD_NEW && told->serial) {
+		if (!mount__answers_taken(mt, told->serial))
+			return false;
+		told->serial = 0;
+		told->due_ns = u64_max(told->due_ns, mt->answers.unseen_ns);
+	}
+	if (told->stage == TOLD_SETTLED && now->first.thread)
+		return now->after > told->serial;
+	if (told->stage == TOLD_OFFERED && told->thread)
+		return !mount__answer_find(mt, told->thread, told->serial) ||
+		       mount__answers_taken(mt, told->serial);
+	return mt->kernel->now_ns() >= told->due_ns;
+}
+
+/* Notes this answer. True: the kernel has these attributes, no outstanding answer can replace them,
+ * and a notice can overtake this answer. */
 static bool repeats(struct mount *mt, const struct fs_attr *a)
 {
 	const struct mount_inode *e = mount__inode_find(mt->inodes, a->ino); /* NULL: the root */
+	const struct mount_answer *now = mount__request()->answer;
 	struct mount_told *told = &mt->attrs.told[a->ino % MOUNT_TOLD];
-	uint64_t hash = hash_of(a), now_ns = mount__kernel_ns();
-	uint32_t thread = request()->pid;
-	bool has_run; /* the caller has handled the last answer */
+	uint64_t hash = hash_of(a), now_ns = mt->kernel->now_ns();
 
 	if (told->hash != hash)
-		*told = (struct mount_told){.hash = hash, .due_ns = now_ns + STALL_NS};
+		*told = (struct mount_told){hash, mt->answers.serial, now_ns + CALM_NS, 0, TOLD_NEW};
 	/* The page cache's rules need the GETATTRs of an open file. */
 	if (!only_asks() || (e && e->pages))
 		return false;
+	CHECK(now && now->stage == ANSWER_ASKED);
 	if (request()->opcode == FUSE_LOOKUP && (!e || e->lookups == 1)) {
 		if (e && mt->state->head->crashes == 0) /* the kernel makes the inode from it */
-			told->stage = TOLD_TAKEN;
+			*told = (struct mount_told){hash, now->asked, .thread = now->first.thread,
+						    .stage = TOLD_OFFERED};
 		return false;
 	}
-	has_run = told->stage != TOLD_NEW && thread && thread == told->thread;
-	if (told->stage != TOLD_TAKEN && (has_run || now_ns >= told->due_ns)) {
+	if (told->stage != TOLD_TAKEN && is_proven(mt, told, now)) {
 		told->stage++;
-		told->due_ns = now_ns + STALL_NS;
+		told->serial = told->stage == TOLD_OFFERED ? now->asked : mt->answers.serial;
+		told->thread = now->first.thread;
+		told->due_ns = now_ns + MOUNT_UNSEEN_NS;
 	}
-	told->thread = thread;
 	return told->stage == TOLD_TAKEN;
 }
 
@@ -273,7 +289,7 @@ static bool pays(const struct mount *mt, const struct fs_attr *a, bool renews)
 {
 	const struct mount_backoff *b = &mt->attrs.backoff[S_ISDIR(a->mode)];
 
-	if (mount__kernel_ns() < b->end_ns)
+	if (mt->kernel->now_ns() < b->end_ns)
 		return S_ISDIR(a->mode) && renews && b->waits < WAITS_MAX;
 	return S_ISDIR(a->mode) || renews || request()->opcode == FUSE_LOOKUP;
 }
@@ -301,7 +317,13 @@ static uint64_t exact_timeout_ns(struct mount *mt, const struct fs_attr *a)
 
 uint64_t mount__attrs_timeout_ns(struct mount *mt, const struct fs_attr *a)
 {
+	uint64_t timeout_ns;
+
 	if (mt->cfg->options->attr_timeout_ns && fs_seems_sparse(mt->fs, a->ino))
 		return 0; /* only the answer to stat(2) has counted the blocks */
-	return u64_max(exact_timeout_ns(mt, a), mt->cfg->options->attr_timeout_ns);
+	timeout_ns = exact_timeout_ns(mt, a);
+	/* Even without a timeout, an answer revives the time of an earlier one for a moment. */
+	if (timeout_ns == 0 && only_asks() && find_unended(mt, a->ino))
+		(void)notify(mt, a->ino);
+	return u64_max(timeout_ns, mt->cfg->options->attr_timeout_ns);
 }

@@ -9,44 +9,37 @@
  *     free ---------> GIVEN ----------------------> TIMED --------------------------> free
  */
 #include <linux/fuse.h>
-#include <stdio.h>
-#include <unistd.h>
 
-#include "base/err.h"
+#include "base/check.h"
 #include "base/mem.h"
-#include "mount/cache/mount_pages.h"
+#include "mount/mount_internal.h"
 
-#define POLL_NS	   NS_PER_MS /* between two sweeps while an answer waits */
 #define MOVED_S	   10u	     /* a directory that has moved gets no timeout for so long */
 #define DIR_NOTES  32u	     /* in one directory; bounds the work of its gate */
 #define RECENT	   1024u
 
 /* A name that the kernel may keep. */
 struct note {
-	uint64_t serial; /* 0: the slot is free */
-	uint64_t end_ns; /* by mount__kernel_ns(); UINT64_MAX while GIVEN */
+	uint64_t serial; /* `asked` of its answer; 0: the slot is free */
+	uint64_t end_ns; /* by the kernel's clock; UINT64_MAX while GIVEN */
 	fs_ino ino;
 	fs_ino parent; /* 0: this mount has removed the name */
 	char *name;    /* owned */
 	/* After a rename or rmdir, the kernel keeps the old name until that caller has run. */
 	fs_ino old_parent; /* or 0 */
-	pid_t mover;	   /* 0: none, or /proc does not show it */
+	uint64_t mover;	   /* `asked` of that answer; 0: none, or /proc does not show the caller */
 	bool verified;	   /* the name was right while the parent had this version and ctime */
 	uint64_t version;
 	int64_t ctime_ns;
-	uint64_t ticks; /* for mount__thread_has_run */
 };
 
 struct mount_notes {
 	struct note all[MOUNT_NAMES];
-	pid_t own_threads[MOUNT_NAMES];
 	fs_ino recent[RECENT]; /* the last directory that LOOKUP found, by the hash of its name */
 	uint32_t top;	       /* the slots from this one on are free */
-	uint32_t waiters;
 	uint64_t moves;
 	pid_t shown; /* the last thread that /proc has shown */
-	struct fiber_group sweeper;
-	struct fiber_cond hurry, progress;
+	uint64_t moved; /* mount_answers.serial when a directory last moved */
 };
 
 /* NOLINTBEGIN(bugprone-macro-parentheses): n is the name of a new variable */
@@ -70,72 +63,36 @@ static void end(struct mount *mt, struct note *n)
 	*thread_of(mt, n) = 0;
 	while (notes->top > 0 && !notes->all[notes->top - 1].serial)
 		notes->top--;
-	fiber_cond_broadcast(&notes->progress);
+	fiber_cond_broadcast(&mt->answers.progress);
 }
 
-static void start_timeout(struct mount *mt, struct note *n)
+void mount__names_taken(struct mount *mt, uint64_t asked)
 {
-	*thread_of(mt, n) = 0;
-	n->end_ns = mount__timeout_end_ns();
-}
-
-static void finish_move(struct mount *mt, struct note *n)
-{
-	n->old_parent = 0;
-	n->mover = 0;
-	if (!n->parent)
-		end(mt, n);
-	fiber_cond_broadcast(&mt->names.notes->progress);
-}
-
-void mount__names_caller_ran(fuse_req_t req)
-{
-	struct mount *mt = fuse_req_userdata(req);
-	pid_t thread = mt->names.notes ? mount__caller_pid(req) : 0;
-
-	if (!thread)
-		return;
 	FOR_EACH_NOTE(n, mt->names.notes) {
-		if (*thread_of(mt, n) == thread)
-			start_timeout(mt, n);
-		if (n->mover == thread)
-			finish_move(mt, n);
-	}
-}
-
-/* Each look waits, and the slot may have another note afterwards. */
-static void look_at_threads(struct mount *mt, struct note *n)
-{
-	uint64_t serial = n->serial, ticks = n->ticks, moves;
-	bool ran = *thread_of(mt, n) && mount__thread_has_run(mt, *thread_of(mt, n), &ticks);
-
-	if (n->serial != serial)
-		return;
-	n->ticks = ticks;
-	if (ran && *thread_of(mt, n))
-		start_timeout(mt, n);
-	moves = mt->names.notes->moves;
-	if (n->mover && mount__thread_has_run(mt, n->mover, &(uint64_t){0}) && n->mover &&
-	    moves == mt->names.notes->moves)
-		finish_move(mt, n);
-}
-
-static void sweeper_main(void *arg)
-{
-	struct mount *mt = arg;
-	struct mount_notes *notes = mt->names.notes;
-
-	while (notes->top > 0 && !mt->stopping) {
-		uint64_t pause_ns = notes->waiters > 0 ? POLL_NS : MOUNT_KEPT_NS;
-
-		(void)fiber_cond_wait(&notes->hurry, env_mono_ns(loop_env(mt->loop)) + pause_ns);
-		FOR_EACH_NOTE(n, notes) {
-			if (n->serial && mount__kernel_ns() >= n->end_ns)
-				end(mt, n);
-			else if (n->serial && !mt->stopping)
-				look_at_threads(mt, n);
+		if (n->serial == asked) {
+			CHECK(n->end_ns == UINT64_MAX);
+			*thread_of(mt, n) = 0;
+			n->end_ns = mount__timeout_end_ns(mt);
 		}
+		if (n->mover != asked)
+			continue;
+		n->old_parent = n->mover = 0;
+		if (!n->parent)
+			end(mt, n);
+		fiber_cond_broadcast(&mt->answers.progress);
 	}
+}
+
+bool mount__names_sweep(struct mount *mt)
+{
+	if (!mt->names.notes)
+		return false;
+	FOR_EACH_NOTE(n, mt->names.notes) {
+		CHECK(n->end_ns != UINT64_MAX || mount__answer_find(mt, *thread_of(mt, n), n->serial));
+		if (n->serial && mt->kernel->now_ns() >= n->end_ns)
+			end(mt, n);
+	}
+	return mt->names.notes->top > 0;
 }
 
 /* ---- giving names ---- */
@@ -176,34 +133,37 @@ static uint32_t hash_of(fs_ino parent, const char *name)
 
 /* A directory has one entry in the kernel. A caller that is late with an earlier answer moves that
  * entry to its own name, where it must not get the timeout of another name. */
-static void mark_moved(struct mount_inode *e)
+static void mark_moved(struct mount *mt, struct mount_inode *e)
 {
+	mt->names.notes->moved = mt->answers.serial;
 	if (e)
-		e->settled_s = (uint32_t)(mount__kernel_ns() / NS_PER_S) + MOVED_S + 1;
+		e->settled_s = (uint32_t)(mt->kernel->now_ns() / NS_PER_S) + MOVED_S + 1;
 }
 
-static bool is_settled(struct mount_notes *notes, struct mount_inode *e, uint32_t hash)
+static bool is_settled(struct mount *mt, struct mount_inode *e, uint32_t hash)
 {
 	if (e->name_hash && e->name_hash != hash)
-		mark_moved(e);
+		mark_moved(mt, e);
 	e->name_hash = hash;
-	notes->recent[hash % RECENT] = e->ino;
-	return mount__kernel_ns() / NS_PER_S >= e->settled_s;
+	mt->names.notes->recent[hash % RECENT] = e->ino;
+	if (e->settled_s && mt->kernel->now_ns() / NS_PER_S >= e->settled_s &&
+	    mount__answers_taken(mt, mt->names.notes->moved))
+		e->settled_s = 0;
+	return e->settled_s == 0;
 }
 
-/* The caller's thread, or 0. With hidepid, /proc would make another user's thread seem gone. */
-static pid_t shown_caller(struct mount_notes *notes)
+/* The present answer, whose end mount__names_taken will learn; NULL if /proc hides its caller. */
+static const struct mount_answer *follow_answer(struct mount *mt)
 {
-	pid_t thread = (pid_t)((const struct fuse_in_header *)mount__request()->buf.mem)->pid;
-	char path[32];
+	struct mount_answer *a = mount__request()->answer;
+	pid_t *shown = &mt->names.notes->shown;
 
-	if (thread == notes->shown)
-		return thread;
-	snprintf(path, sizeof(path), "/proc/%d/stat", thread);
-	if (access(path, R_OK) != 0)
-		return 0;
-	notes->shown = thread;
-	return thread;
+	CHECK(a && a->stage == ANSWER_ASKED && !a->pages);
+	if (!a->first.thread || (a->first.thread != *shown && !mt->kernel->shows(a->first.thread)))
+		return NULL;
+	*shown = a->first.thread;
+	a->use = USE_NAME;
+	return a;
 }
 
 /* A TIMED note of the same name, or a free slot; NULL at a limit. */
@@ -225,45 +185,33 @@ static struct note *slot_for(struct mount *mt, fs_ino parent, const char *name, 
 	return slot || notes->top == MOUNT_NAMES ? slot : &notes->all[notes->top++];
 }
 
-static struct mount_notes *notes_of(struct mount *mt)
-{
-	if (!mt->names.notes)
-		mt->names.notes = mem_must_alloc(sizeof(*mt->names.notes));
-	if (!mt->names.threads)
-		mt->names.threads = mt->names.notes->own_threads;
-	return mt->names.notes;
-}
-
 uint64_t mount__names_timeout_ns(struct mount *mt, const struct fs_attr *a)
 {
 	fs_ino parent;
 	const char *name = keeps_names(mt) && S_ISDIR(a->mode) ? asked_name(&parent) : NULL;
 	struct mount_inode *e = name ? mount__inode_find(mt->inodes, a->ino) : NULL;
-	struct mount_notes *notes;
+	const struct mount_answer *answer;
 	struct note *n;
-	pid_t thread;
 
 	if (!e || mt->stopping)
 		return mt->cfg->options->entry_timeout_ns;
-	notes = notes_of(mt);
-	if (!is_settled(notes, e, hash_of(parent, name)) || e->lookups < 2 ||
-	    !fs_attr_is_stable(mt->fs, a))
+	if (!mt->names.notes)
+		mt->names.notes = mem_must_alloc(sizeof(*mt->names.notes));
+	if (!is_settled(mt, e, hash_of(parent, name)) || e->lookups < 2 ||
+	    !fs_attr_is_stable(mt->fs, a) || !mount__answers_sweep_soon(mt))
 		return 0;
-	if (notes->sweeper.count == 0 &&
-	    fiber_group_start(&notes->sweeper, loop_fibers(mt->loop), sweeper_main, mt) != 0)
-		return 0;
-	thread = shown_caller(notes);
-	n = thread ? slot_for(mt, parent, name, a->ino) : NULL;
+	answer = follow_answer(mt);
+	n = answer ? slot_for(mt, parent, name, a->ino) : NULL;
 	if (!n)
 		return 0;
 	if (!n->serial)
 		*n = (struct note){.ino = a->ino, .parent = parent, .name = mem_must_strdup(name)};
 	else /* a gate may wait for this note, which never ends while the name is in use */
-		fiber_cond_broadcast(&notes->progress);
-	n->serial = ++mt->names.given;
+		fiber_cond_broadcast(&mt->answers.progress);
+	mt->names.given++;
+	n->serial = answer->asked;
 	n->end_ns = UINT64_MAX;
-	n->ticks = 0;
-	*thread_of(mt, n) = thread;
+	*thread_of(mt, n) = answer->first.thread;
 	return MOUNT_KEPT_NS;
 }
 
@@ -321,18 +269,6 @@ static bool is_right(struct mount *mt, struct note *n, const struct fs_attr *dir
 	return true;
 }
 
-static int await_progress(struct mount *mt)
-{
-	struct mount_notes *notes = mt->names.notes;
-	int err;
-
-	if (notes->waiters++ == 0)
-		fiber_cond_broadcast(&notes->hurry);
-	err = mt->stopping ? ERR_INTERRUPTED : fiber_cond_wait(&notes->progress, FIBER_NO_DEADLINE);
-	notes->waiters--;
-	return err;
-}
-
 /* A note with a new serial was right after this request began. */
 static int pass_note(struct mount *mt, struct note *n, const struct fs_attr *dir)
 {
@@ -342,7 +278,7 @@ static int pass_note(struct mount *mt, struct note *n, const struct fs_attr *dir
 
 	mt->names.waits += wrong;
 	while (!err && ((wrong && n->serial == serial) || n->old_parent == dir->ino))
-		err = await_progress(mt);
+		err = mount__answers_await(mt);
 	return err;
 }
 
@@ -372,12 +308,12 @@ int mount__names_gate(struct mount *mt, const struct fs_attr *a)
 		moves = notes->moves;
 		FOR_EACH_NOTE(n, notes) {
 			if (!err && (n->parent == a->ino || n->old_parent == a->ino) &&
-			    mount__kernel_ns() < n->end_ns)
+			    mt->kernel->now_ns() < n->end_ns)
 				err = pass_note(mt, n, a);
 		}
 		while (!err && has_other_name(mt, a->ino)) {
-			mark_moved(mount__inode_find(mt->inodes, a->ino));
-			err = await_progress(mt);
+			mark_moved(mt, mount__inode_find(mt->inodes, a->ino));
+			err = mount__answers_await(mt);
 		}
 	} while (!err && moves != notes->moves);
 	return err;
@@ -388,8 +324,10 @@ int mount__names_gate(struct mount *mt, const struct fs_attr *a)
 /* The caller holds the parent's lock, so an earlier move of the note is over. */
 static void move(struct mount *mt, struct note *n, struct mount_name to)
 {
+	const struct mount_answer *answer = follow_answer(mt);
+
 	n->old_parent = n->parent;
-	n->mover = shown_caller(mt->names.notes);
+	n->mover = answer ? answer->asked : 0;
 	n->parent = to.parent;
 	n->verified = false;
 	mt->names.notes->moves++;
@@ -406,7 +344,7 @@ static void mark_named(struct mount *mt, struct mount_name at)
 	struct mount_inode *e = mount__inode_find(mt->inodes, mt->names.notes->recent[hash % RECENT]);
 
 	if (e && e->name_hash == hash)
-		mark_moved(e);
+		mark_moved(mt, e);
 }
 
 void mount__names_moved(struct mount *mt, struct mount_name from, struct mount_name to, bool exchange)
@@ -424,38 +362,15 @@ void mount__names_moved(struct mount *mt, struct mount_name from, struct mount_n
 	}
 }
 
-/* ---- the end ---- */
-
-int mount__names_outwait(struct mount *mt)
-{
-	int err = 0;
-
-	for (uint32_t i = 0; mt->names.threads && i < MOUNT_NAMES && !err; i++) {
-		pid_t *thread = &mt->names.threads[i];
-		uint64_t ticks = 0;
-
-		while (!err && *thread && !mount__thread_has_run(mt, *thread, &ticks))
-			err = fiber_sleep(POLL_NS);
-		if (!err)
-			*thread = 0;
-	}
-	for (uint64_t end_ns = mount__timeout_end_ns(); !err && mount__kernel_ns() < end_ns;)
-		err = fiber_sleep(POLL_NS);
-	return err;
-}
-
-void mount__names_stop(struct mount *mt)
+void mount__names_free(struct mount *mt)
 {
 	struct mount_notes *notes = mt->names.notes;
 
 	if (!notes)
 		return;
-	fiber_group_interrupt(&notes->sweeper);
-	fiber_group_join(&notes->sweeper);
 	FOR_EACH_NOTE(n, notes) {
 		mem_free(n->name);
 	}
 	mem_free(notes);
 	mt->names.notes = NULL;
-	mt->names.threads = NULL;
 }

@@ -169,7 +169,7 @@ void mount__pages_imposed(struct mount_pages *p)
 
 /* The caller's thread sets this size when it runs again, and may undo a refresh with it. In a
  * view, it holds the lock that every change of the size needs. */
-static void impose_size(fuse_req_t req, struct mount_inode *e, uint64_t size)
+static void impose_size(struct mount_inode *e, uint64_t size)
 {
 	struct mount_pages *p = e->pages;
 
@@ -179,7 +179,7 @@ static void impose_size(fuse_req_t req, struct mount_inode *e, uint64_t size)
 		return;
 	if (!mount__pages_in_view(p)) {
 		mount__pages_imposed(p);
-		mount__threads_note(p, mount__caller_pid(req), true);
+		mount__threads_note(p, true);
 	}
 	p->resizes++;
 	mount__pages_changed(p, size);
@@ -206,7 +206,7 @@ void mount__pages_impose(fuse_req_t req, struct fs_attr *a, bool truncates)
 		a->size = e->size_min;
 	note_mode(e, a);
 	hold_mtime(e, a, false);
-	impose_size(req, e, a->size);
+	impose_size(e, a->size);
 }
 
 /* A write of this mount that ended after @a was read could hide another mount's in the count. */
@@ -306,7 +306,7 @@ int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enu
 	if (cuts)
 		mount__size_before_cut(p, thread);
 	if (takes_page && !err) /* the descriptor keeps it */
-		mount__threads_note(p, mount__caller_pid(req), false);
+		mount__threads_note(p, false);
 	if (!err)
 		hold_mtime(mount__inode_find(mt->inodes, mount__node_id(a->ino)), a, shown);
 	return err;
@@ -344,6 +344,7 @@ static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e, st
 	p->progress.newest_first = true;
 	TAILQ_INIT(&p->transfers);
 	TAILQ_INIT(&p->unseen);
+	TAILQ_INIT(&p->answers);
 	LIST_INSERT_HEAD(&mt->pages.all, p, link);
 	if (!e->filled)
 		e->version = a->data_version;
@@ -408,7 +409,7 @@ void mount__pages_open(fuse_req_t req, const struct fs_attr *a, uint64_t changes
 		if (mount__view()) /* the kernel cuts its pages itself */
 			e->version = a->data_version;
 		mount__size_cut(mt, e->ino, 0);
-		impose_size(req, e, 0);
+		impose_size(e, 0);
 		if (e->pages->opens == 1) /* no AIO is under way */
 			e->pages->append.size_peak = 0;
 	} else if (!shows(e->pages, a, changes)) {
@@ -443,7 +444,7 @@ void mount__pages_settle(struct mount_pages *p)
 	e->pages = NULL;
 	mount__inode_settle(p->mount->inodes, e);
 	LIST_REMOVE(p, link);
-	buf_release(&p->threads);
+	mount__threads_close(p);
 	mem_free(p);
 }
 
@@ -521,6 +522,7 @@ void mount__pages_init(struct mount *mt)
 	mt->pages.no_handles = geteuid() != 0;
 	block_cache_init(&mt->copies, (uint64_t)mt->cfg->options->data_cache_mib << 20);
 	mount__keep_new(mt);
+	mount__answers_init(mt, &mount__linux);
 }
 
 /* After a lazy umount, or at the end of a view, the kernel has not closed the files. */
@@ -555,5 +557,6 @@ void mount__pages_release(struct mount *mt)
 	mount__keep_free(mt);
 	mount__write_call_release(mt);
 	mount__threads_release(mt);
+	mount__answers_release(mt);
 	block_cache_clear(&mt->copies);
 }

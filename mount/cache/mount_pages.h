@@ -77,10 +77,7 @@ struct mount_pages {
 	bool sync_left; /* a signal has ended the wait for one, which may still run */
 	int sync_err;	/* that the kernel would have reported at the next close */
 
-	/* mount_threads.c */
-	struct buf threads;   /* that may be reading the pages, or setting the size */
-	size_t threads_swept; /* its length after the last look at them */
-	uint64_t notes;
+	TAILQ_HEAD(, mount_answer) answers; /* whose callers may read the pages, or set the size */
 
 	struct { /* mount_overtaken.c */
 		struct mount_range last[MOUNT_FILLS];
@@ -209,17 +206,17 @@ void mount__size_grow(struct mount_pages *p, uint64_t size);
 void mount__size_before_cut(struct mount_pages *p, pid_t thread);
 void mount__size_before_write(struct mount_pages *p, pid_t thread);
 
-/* ---- mount_threads.c: those that must get on before the size rises ---- */
-/* Before the answer after which @thread reads pages, or @sets the size. Takes 0. */
-void mount__threads_note(struct mount_pages *p, pid_t thread, bool sets);
+/* ---- mount_answers.c: threads that must get on before the size rises ---- */
+/* From an operation, before the answer after which its caller reads pages, or @sets the size. */
+void mount__threads_note(struct mount_pages *p, bool sets);
+void mount__threads_wait(struct mount_pages *p, pid_t caller); /* for all but @caller, or 0 */
+void mount__thread_wait(struct mount_pages *p, pid_t thread); /* until it sleeps or has got on */
+void mount__threads_close(struct mount_pages *p);
+
+/* ---- mount_kernel.c ---- */
 /* @thread waits for the attributes of a descriptor: is it known to be in lseek? May wait. */
 bool mount__thread_seeks(struct mount_pages *p, pid_t thread);
-void mount__threads_wait(struct mount_pages *p, pid_t caller); /* for all but @caller, or 0 */
-void mount__threads_sweep(struct mount_pages *p); /* from the refresher: shortens a long list */
 void mount__threads_release(struct mount *mt);
-void mount__thread_wait(struct mount_pages *p, pid_t thread); /* until it sleeps or has got on */
-/* Has @thread taken its answer? One look, which waits. *@ticks begins as 0, and joins the looks. */
-bool mount__thread_has_run(struct mount *mt, pid_t thread, uint64_t *ticks);
 char mount__job_state(const struct mount_job *job); /* of its thread, as in proc(5); 0: unknown */
 
 /* ---- mount_overtaken.c: fills that miss a buffered write ---- */

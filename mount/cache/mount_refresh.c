@@ -132,7 +132,6 @@ static int run_round(struct mount_pages *p)
 		if (p->mount->stopping)
 			return ERR_CANCELED;
 		drop_stale(p);
-		mount__threads_sweep(p);
 		if (err || p->readers == 0)
 			return err == ERR_STALE ? 0 : err;
 	} while (p->resizes != resizes);

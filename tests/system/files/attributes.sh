@@ -52,6 +52,20 @@ test_a_walk_needs_no_getattr() { # a default mount gets four for this path
 }
 test_changes_of_a_default_mount() { race "$MNT" "$MNT2"; }
 test_own_changes() { race "$MNT2" "$MNT2"; }
+test_a_stalled_caller() {
+	local i status stalls=0
+	for i in {1..30}; do
+		mkdir -m 755 "$MNT/stall$i"
+		status=0
+		"$PROG/attrrace" stall {"$MNT","$MNT2"}/stall"$i" || status=$?
+		case $status in
+		0) [ $((++stalls)) -lt 2 ] || return 0 ;;
+		3) echo "attempt $i: the caller ran too early" ;;
+		*) return 1 ;;
+		esac
+	done
+	die "no caller stayed stalled beyond another mount's change"
+}
 test_changes_right_after_a_release() {
 	touch_elsewhere 8 "$MNT"
 	[ "$(mount_figure "$MNT2" claims_wanted)" -gt 0 ]

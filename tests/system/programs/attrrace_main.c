@@ -5,10 +5,13 @@
  * In the first round, each change waits until the kernel keeps the attributes.
  *
  * Exit 1, with a line, if fstat differs from a look that forces the kernel to ask. Also if the kernel
- * takes new attributes with a timeout or during one, because a parallel fstat could get the old. */
+ * takes new attributes with a timeout or during one, because a parallel fstat could get the old.
+ *
+ * attrrace stall DIR SAME_DIR: see stall(). Exit 3 if the scheduler has spoilt the attempt. */
 #include <err.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <sched.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -174,6 +177,93 @@ static void change_all(unsigned round)
 	STEP(truncate("file", 0));
 }
 
+/* ---- a stalled caller ---- */
+
+enum { SPINNERS = 6, ROUNDS = 100, LATE_MODE = 0750, NEW_MODE = 0700, DEBT_NS = 400000 };
+static _Atomic bool spinning = true, returned;
+
+static long long cpu_ns(pthread_t thread)
+{
+	struct timespec t = {0};
+	clockid_t clock;
+
+	if (pthread_getcpuclockid(thread, &clock) == 0)
+		(void)clock_gettime(clock, &t);
+	return t.tv_sec * 1000000000LL + t.tv_nsec;
+}
+
+static void *spin(void *unused)
+{
+	while (spinning)
+		continue;
+	return unused;
+}
+
+/* At the lowest priority, a little work costs the thread its CPU for long once it has slept. */
+static void *chmod_late(void *fd)
+{
+	if (pthread_setschedparam(pthread_self(), SCHED_IDLE, &(struct sched_param){0}) != 0)
+		errx(2, "cannot lower the priority");
+	for (long long end_ns = cpu_ns(pthread_self()) + DEBT_NS; cpu_ns(pthread_self()) < end_ns;)
+		continue;
+	MUST(fchmod(*(int *)fd, LATE_MODE));
+	returned = true;
+	return NULL;
+}
+
+static mode_t mode_of(int fd)
+{
+	struct stat s;
+
+	MUST(fstatat(fd, "", &s, AT_EMPTY_PATH));
+	return s.st_mode & 0777;
+}
+
+static bool keeps_new_mode(int fd)
+{
+	if (mode_of(fd) != NEW_MODE)
+		errx(1, "stat is stale");
+	return is_kept(fd);
+}
+
+/* A thread gets no CPU after the answer to its chmod, and the other mount changes the mode again,
+ * without waiting for it. The thread stores its old mode whenever it runs. Until then, a stat that
+ * the kernel answers by itself could get that mode. */
+static int stall(int fd)
+{
+	pthread_t threads[SPINNERS + 1];
+	bool stalled = true;
+	long long used_ns;
+	cpu_set_t cpu;
+
+	CPU_ZERO(&cpu);
+	CPU_SET(MUST(sched_getcpu()), &cpu);
+	MUST(sched_setaffinity(0, sizeof(cpu), &cpu));
+	for (int i = 0; i <= SPINNERS; i++)
+		if (pthread_create(&threads[i], NULL, i < SPINNERS ? spin : chmod_late, &fd) != 0)
+			errx(2, "cannot start a thread");
+	while (mode_of(AT_FDCWD) != LATE_MODE)
+		usleep(1000);
+	used_ns = cpu_ns(threads[SPINNERS]);
+	MUST(chmod(".", NEW_MODE));
+	for (int i = 0; stalled && i < ROUNDS; i++) { /* a busy machine must not shorten this */
+		bool kept = usleep(5000) == 0 && keeps_new_mode(fd);
+
+		stalled = !returned && cpu_ns(threads[SPINNERS]) == used_ns;
+		if (kept && stalled)
+			errx(1, "the kernel keeps attributes that a stalled caller will overwrite");
+	}
+	spinning = false;
+	for (int i = 0; i <= SPINNERS; i++)
+		pthread_join(threads[i], NULL);
+	if (!stalled || (in_kernel(fd).stx_mode & 0777) != LATE_MODE)
+		return 3;
+	for (double end_ms = now_ms() + PATIENCE_MS; !keeps_new_mode(fd);)
+		if (now_ms() > end_ms)
+			errx(1, "the kernel keeps no attributes after the stall");
+	return 0;
+}
+
 int main(int argc, char **argv)
 {
 	pthread_t thread;
@@ -181,9 +271,11 @@ int main(int argc, char **argv)
 	int other;
 
 	if (argc != 4)
-		errx(2, "usage: attrrace SECONDS DIR SAME_DIR");
+		errx(2, "usage: attrrace SECONDS|stall DIR SAME_DIR");
 	other = MUST(open(argv[3], O_PATH | O_CLOEXEC));
 	MUST(chdir(argv[2]));
+	if (strcmp(argv[1], "stall") == 0)
+		return stall(MUST(openat(other, ".", O_RDONLY | O_CLOEXEC)));
 	MUST(write_at(0, O_CREAT));
 	MUST(mkdir("dir", 0755));
 	for (int i = 0; i < INODES; i++)

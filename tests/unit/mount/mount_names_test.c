@@ -1,11 +1,8 @@
 /* Which names the kernel may keep, and how long the gate holds an answer. Time is virtual. */
 #include <linux/fuse.h>
 #include <stdio.h>
-#include <time.h>
-#include <unistd.h>
 
 #include "base/err.h"
-#include "mount/cache/mount_pages.h"
 #include "mount/mount_internal.h"
 #include "tests/lib/fiber_case.h"
 #include "tests/lib/wrap.h"
@@ -27,25 +24,32 @@ static struct world {
 	uint64_t starved_ns; /* no thread runs before this time */
 	unsigned lookups;
 	fs_ino expired;
+	pid_t shared[MOUNT_NAMES];
 	bool done;
 } world;
 
-WRAP(int, clock_gettime, UNUSED clockid_t id, struct timespec *t)
+static uint64_t now_ns(void)
 {
-	*t = (struct timespec){(time_t)(fe.now_ns / NS_PER_S), (long)(fe.now_ns % NS_PER_S)};
-	return 0;
+	return fe.now_ns;
 }
 
-WRAP(int, clock_getres, UNUSED clockid_t id, struct timespec *t)
+static uint64_t tick_ns(void)
 {
-	*t = (struct timespec){0, TICK_MS * NS_PER_MS};
-	return 0;
+	return TICK_MS * NS_PER_MS;
 }
 
-WRAP(int, access, UNUSED const char *path, UNUSED int mode)
+static bool shows(pid_t thread)
 {
-	return request.head.pid == HIDDEN ? -1 : 0;
+	return thread != HIDDEN;
 }
+
+static size_t look(UNUSED struct mount *m, struct mount_sight *s, UNUSED size_t n, UNUSED uint64_t ns)
+{
+	s->state = fe.now_ns >= world.starved_ns ? SIGHT_ASLEEP : SIGHT_RUNNABLE;
+	return 1;
+}
+
+static const struct mount_kernel kernel = {now_ns, tick_ns, .shows = shows, .look = look};
 
 WRAP(struct env *, loop_env, UNUSED struct loop *l)
 {
@@ -55,21 +59,6 @@ WRAP(struct env *, loop_env, UNUSED struct loop *l)
 WRAP(struct fiber_sched *, loop_fibers, UNUSED struct loop *l)
 {
 	return sched;
-}
-
-WRAP(void *, fuse_req_userdata, UNUSED fuse_req_t req)
-{
-	return &mt;
-}
-
-WRAP(pid_t, mount__caller_pid, UNUSED fuse_req_t req)
-{
-	return (pid_t)request.head.pid;
-}
-
-WRAP(bool, mount__thread_has_run, UNUSED struct mount *m, UNUSED pid_t id, UNUSED uint64_t *ticks)
-{
-	return fe.now_ns >= world.starved_ns;
 }
 
 WRAP(void, mount__attrs_expire, UNUSED void *m, fs_ino ino)
@@ -91,11 +80,18 @@ WRAP(int, fs_lookup, UNUSED struct fs *fs, UNUSED fs_ino dir, UNUSED struct slic
 
 /* ---- requests ---- */
 
+static void reply(void)
+{
+	mount__answer_sent(mount__request());
+	mount__request()->answer = NULL;
+}
+
 static void ask(uint32_t opcode, pid_t thread, fs_ino node, const char *name)
 {
+	reply();
 	request.head = (struct fuse_in_header){.opcode = opcode, .nodeid = node, .pid = thread};
 	snprintf(request.name, sizeof(request.name), "%s", name);
-	mount__names_caller_ran(NULL);
+	mount__answer_begin(mount__request());
 }
 
 static uint64_t gate_ms(fs_ino ino)
@@ -145,7 +141,8 @@ static void story_main(void *story)
 	mount__inode_given(mt.inodes, CHILD);
 	(*(void (**)(void))story)();
 	mt.stopping = true;
-	mount__names_stop(&mt);
+	mount__answers_stop(&mt);
+	mount__answers_release(&mt);
 	fiber_set_trace(NULL);
 	world.done = true;
 }
@@ -157,6 +154,8 @@ static void play(void (*story)(void))
 	options = (struct mount_options){.cache_fsync = true, .default_permissions = true};
 	world = (struct world){.found = CHILD};
 	memset(&mt, 0, sizeof(mt));
+	mount__answers_init(&mt, &kernel);
+	mt.names.threads = world.shared;
 	mt.cfg = &cfg;
 	mt.own_proc = true;
 	mt.top = ROOT;
@@ -200,6 +199,7 @@ STORY(the_table_is_bounded_and_empties)
 		ask(FUSE_LOOKUP, WALKER, ino - 1, "a");
 		count += gets_timeout(ino, S_IFDIR);
 	}
+	reply();
 	CHECK_INT_EQ(count, MOUNT_NAMES);
 	CHECK_OK(fiber_sleep(100 * NS_PER_MS));
 	CHECK_INT_EQ(fiber_count(sched), 1);
@@ -273,6 +273,17 @@ STORY(another_name_waits_and_is_not_kept_soon)
 	CHECK_TRUE(kept(WALKER, OTHER, "a"));
 }
 
+STORY(a_moved_directory_is_not_kept_while_an_older_answer_is_out)
+{
+	world.starved_ns = 30 * NS_PER_S;
+	world.unstable = true;
+	CHECK_FALSE(kept(MOVER, PARENT, "a"));
+	world.unstable = false;
+	while (!kept(WALKER, OTHER, "a"))
+		CHECK_OK(fiber_sleep(NS_PER_S));
+	CHECK_INT_EQ(fe.now_ns / NS_PER_S, 31);
+}
+
 static void check_note_has_moved(void)
 {
 	CHECK_INT_EQ(world.expired, OTHER);
@@ -306,16 +317,12 @@ STORY(a_removed_name_goes_when_its_remover_runs)
 
 STORY(a_successor_waits_for_a_starved_caller)
 {
-	static pid_t shared[MOUNT_NAMES];
-
 	world.starved_ns = NS_PER_S;
-	mt.names.threads = shared;
 	CHECK_TRUE(kept(WALKER, PARENT, "a"));
 	mt.stopping = true;
-	mount__names_stop(&mt);
+	mount__answers_stop(&mt);
 	mt.stopping = false;
-	mt.names.threads = shared;
-	CHECK_OK(mount__names_outwait(&mt));
+	CHECK_OK(mount__answers_inherit(&mt));
 	CHECK_INT_EQ(fe.now_ns / NS_PER_MS, 1000 + KEPT_MS);
 }
 
@@ -328,6 +335,7 @@ static const struct check_test tests[] = {
 	TEST(a_name_that_is_right_again_frees_the_answer),
 	TEST(an_old_root_waits_for_all_its_names),
 	TEST(another_name_waits_and_is_not_kept_soon),
+	TEST(a_moved_directory_is_not_kept_while_an_older_answer_is_out),
 	TEST(a_rename_moves_the_note),
 	TEST(an_exchange_moves_the_note_of_its_target),
 	TEST(a_removed_name_goes_when_its_remover_runs),

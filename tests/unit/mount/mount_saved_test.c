@@ -122,7 +122,7 @@ static void check_contents(void *ctx)
 	waiter = TAILQ_FIRST(&mt.pause.parked);
 	CHECK(waiter->waited && mount__slot_request(&mt, waiter->slot)->opcode == FUSE_SETLKW);
 	p = mount__pages_of(&mt, mount__slot_request(&mt, waiter->slot)->nodeid);
-	CHECK(p->opens == 2 && p->mappers == 1 && p->threads.len > 0 && p->fills.count > 0);
+	CHECK(p->opens == 2 && p->mappers == 1 && !TAILQ_EMPTY(&p->answers) && p->fills.count > 0);
 	CHECK(p->inode->filled && p->inode->lookups > 0 && p->inode->size_max == 8);
 	CHECK(strcmp(busy_find(&mt.calls->busy, p->ino)->name, "late") == 0);
 	copy = block_cache_get(&mt.copies, p->ino, 0, 0, &len);

@@ -141,6 +141,8 @@ void mount__locks_flush(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_i
 	mount__fence_purge(req, ino);
 	note_closed(fs, ino, FS_LOCK_POSIX, fi->lock_owner);
 	unmark_if_unlocked(mt, ino);
+	if (!late && !mount__view())
+		fs_file_closing(mount__file_of(fi));
 	mount__reply_err(req, answer);
 	if (late)
 		release_at_last(mt, fs, ino, FS_LOCK_POSIX, fi->lock_owner);
@@ -338,6 +340,7 @@ void mount__op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, 
 			       .mode = op & LOCK_SH   ? FS_LOCK_SHARED
 				       : op & LOCK_EX ? FS_LOCK_EXCLUSIVE
 						      : FS_LOCK_NONE,
+			       .notice = op & LOCK_SH && !mount__view(), /* readers close soon */
 			       .pid = (uint32_t)fuse_req_ctx(req)->pid,
 			       .end = UINT64_MAX,
 			       .owner = fi->lock_owner};

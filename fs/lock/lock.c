@@ -264,6 +264,8 @@ static int acquire(struct lock_call *c)
 		if (err)
 			break;
 	}
+	if (err == ERR_WOULD_BLOCK && !c->probe)
+		lock__notice_look(c);
 	if (c->queued && err)
 		leave_queue(c);
 	else if (c->queued)
@@ -341,6 +343,24 @@ static int await_close(struct fs *fs, fs_ino ino, const struct fs_lock *want)
 	return n && n->closing && want->mode == FS_LOCK_NONE ? fs_flush_all(fs) : 0;
 }
 
+static int take(const struct lock_call *call)
+{
+	struct lock_retry retry = {0};
+	int err;
+
+	do {
+		struct lock_call c = *call;
+
+		c.retry = &retry;
+		err = lock__turn_take_in_time(c.fs, c.n, c.wait);
+		if (err)
+			return err;
+		err = acquire(&c);
+		lock__turn_give(c.n);
+	} while (lock__notice_await(call->fs, call->n->ino, &retry));
+	return err;
+}
+
 static int set_lock(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock_wait *w,
 		    bool closes)
 {
@@ -367,11 +387,7 @@ static int set_lock(struct fs *fs, fs_ino ino, const struct fs_lock *want, struc
 		lock__turn_give(c.n);
 	} else {
 		hold__note_locks(fs, true);
-		err = lock__turn_take_in_time(fs, c.n, w);
-		if (!err) {
-			err = acquire(&c);
-			lock__turn_give(c.n);
-		}
+		err = take(&c);
 		if (!err && fs->view)
 			fs__view_locked(fs->view, ino, want);
 	}
@@ -442,9 +458,11 @@ static const struct fs_lock *in_the_way(const struct lock_call *c)
 	return first;
 }
 
-int fs_lock_get(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock *found)
+static int get_lock(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct lock_retry *retry,
+		    struct fs_lock *found)
 {
-	struct lock_call c = {.fs = fs, .want = *want, .begin_ns = env_mono_ns(fs->b.env)};
+	struct lock_call c = {
+		.fs = fs, .want = *want, .retry = retry, .begin_ns = env_mono_ns(fs->b.env)};
 	const struct fs_lock *l;
 	int err;
 
@@ -456,10 +474,23 @@ int fs_lock_get(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs
 		err = c.n->delegated ? 0 : look(&c);
 		l = err < 0 ? NULL : in_the_way(&c);
 		*found = l ? *l : (struct fs_lock){.mode = FS_LOCK_NONE};
+		if (l && l->session != c.want.session)
+			lock__notice_look(&c);
 		lock__turn_give(c.n);
 	}
 	lock__node_put(fs, c.n);
 	return err < 0 ? err : 0;
+}
+
+int fs_lock_get(struct fs *fs, fs_ino ino, const struct fs_lock *want, struct fs_lock *found)
+{
+	struct lock_retry retry = {0};
+	int err;
+
+	do
+		err = get_lock(fs, ino, want, &retry, found);
+	while (lock__notice_await(fs, ino, &retry));
+	return err;
 }
 
 bool fs_lock_may_hold(const struct fs *fs, fs_ino ino, uint8_t kind, uint64_t owner)

@@ -11,6 +11,7 @@
 #define FS_LOCK_PATIENCE_NS (1 * NS_PER_S) /* behind waiters that hold nothing: then past them */
 #define FS_LOCK_KEEP_NS	    (2 * NS_PER_S) /* a delegation that is not used is given back */
 #define FS_LOCK_RECALL_NS   (1 * NS_PER_S) /* a call that must not wait gives its holder so long */
+#define FS_LOCK_NOTICE_NS   (100 * NS_PER_MS) /* by then, the release has followed a last close */
 #define FS_LOCK_COOL_NS	    (10 * NS_PER_S) /* no delegation of what others wanted so lately */
 #define FS_LOCK_DELEGATIONS 64u		   /* of a mount */
 #define FS_LOCK_COOL	    256u	   /* inodes remembered, direct-mapped */
@@ -28,6 +29,18 @@ struct lock_session { /* whether a session lives, as seen last */
 
 struct lock_call;
 
+struct lock_notice {
+	uint8_t round;	 /* 0: there is no notice. Otherwise a task runs the rounds */
+	bool written;	 /* the record has one of its rounds */
+	bool renewed;	 /* by a close during this round */
+};
+
+struct lock_retry { /* of a call that has met notices; begins as zeros */
+	bool due;	  /* each lock in the way of the last try had one */
+	uint8_t round;	  /* the first that the call has seen of @session */
+	uint64_t session, version, end_ns;
+};
+
 /* An inode of which this mount holds locks, or is about to. */
 struct lock_node {
 	fs_ino ino;
@@ -44,6 +57,7 @@ struct lock_node {
 	uint64_t used_ns; /* when that was of use last */
 	bool unsure; /* a change had no answer: the record may hold of ours what `mine` does not */
 	bool mending, soon; /* soon: without a pause first */
+	struct lock_notice notice;
 	LIST_HEAD(, lock_call) queued; /* calls of this mount that are waiters in the record */
 	UT_hash_handle hh;
 };
@@ -67,6 +81,7 @@ struct lock_call {
 	struct lock_node *n;
 	struct fs_lock want;
 	struct fs_lock_wait *wait; /* NULL: does not wait */
+	struct lock_retry *retry;
 	bool granted, by_lock; /* of the last try; by_lock: else only waiters are in the way */
 	bool stray; /* it was granted, but was no waiter of the record any more */
 	bool recalls; /* does not wait for locks, but for a delegation to be given back */
@@ -122,6 +137,13 @@ void lock__keep(struct fs *fs, struct lock_node *n); /* it has been written: fro
 int lock__change_here(struct lock_call *c, lock_edit_fn *edit);
 void lock__give_back(struct fs *fs, struct lock_node *n); /* in memory: the next change writes it */
 bool lock__is_foreign(const struct fs *fs, const struct lock_table *t); /* delegated to others */
+
+/* ---- lock_notice.c: notices of a close ---- */
+void lock__notice_begin(struct fs *fs, struct lock_node *n); /* or renews it; never blocks */
+/* Gives this mount's locks in @t the present round. True: one had another. */
+bool lock__notice_stamp(const struct fs *fs, const struct lock_node *n, struct lock_table *t);
+void lock__notice_look(const struct lock_call *c); /* with the turn, at a refusal; fills c->retry */
+bool lock__notice_await(struct fs *fs, fs_ino ino, struct lock_retry *r); /* true: try again */
 
 /* ---- lock_cycle.c ---- */
 /* The waiters that went and came between two states: what leads from an owner to where it waits. */

@@ -316,7 +316,7 @@ static int change_once(struct lock_call *c, struct fs_op *op, lock_edit_fn *edit
 	uint64_t session = c->fs->locks->session;
 	struct lock_node *n = c->n;
 	struct lock_table t, mine;
-	bool more, keep;
+	bool more, keep, noticed;
 	int err, verdict;
 
 	lock_table_init(&t);
@@ -335,6 +335,10 @@ static int change_once(struct lock_call *c, struct fs_op *op, lock_edit_fn *edit
 	} else if (verdict == LOCK_CHANGED || more || n->unsure) {
 		err = ours_of(session, &t, &mine);
 		keep = !err && verdict == LOCK_CHANGED && adds && lock__delegate(c, &t);
+		if (c->want.notice && c->granted && !keep)
+			lock__notice_begin(c->fs, n);
+		noticed = n->notice.round != 0;
+		(void)lock__notice_stamp(c->fs, n, &t);
 		if (!err) {
 			build(op, n, &t, adds && verdict == LOCK_CHANGED);
 			err = fs__op_exec_for(op, TXN_FOR_RECORDS);
@@ -343,6 +347,7 @@ static int change_once(struct lock_call *c, struct fs_op *op, lock_edit_fn *edit
 		}
 		if (!err)
 			changed(n, &t, &mine);
+		n->notice.written |= !err && noticed;
 		if (!err && keep)
 			lock__keep(c->fs, n);
 	}

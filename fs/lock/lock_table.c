@@ -281,7 +281,7 @@ const struct fs_lock *lock_table_delegation(const struct lock_table *t)
 
 static void encode_one(struct buf *out, const struct fs_lock *l)
 {
-	uint8_t b[FS_LOCK_SIZE] = {l->kind, l->mode, l->no_cycle};
+	uint8_t b[FS_LOCK_SIZE] = {l->kind, l->mode, l->no_cycle, l->notice};
 
 	le32_put(b + 4, l->pid);
 	le64_put(b + 8, l->start);
@@ -313,6 +313,7 @@ static bool decode_one(const uint8_t *p, struct fs_lock *l)
 	*l = (struct fs_lock){.kind = p[0],
 			      .mode = p[1],
 			      .no_cycle = p[2] != 0,
+			      .notice = p[3],
 			      .pid = le32_get(p + 4),
 			      .start = le64_get(p + 8),
 			      .end = le64_get(p + 16),

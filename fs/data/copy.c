@@ -104,6 +104,7 @@ static int copy_all(struct copy *c)
 			err = copy_hole(c, hole);
 		else if (!err)
 			err = copy_data(c, &end);
+		end |= c->to->fs->handover.expected;
 	}
 	return err;
 }

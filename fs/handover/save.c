@@ -48,6 +48,11 @@ static const char *try_pause(struct fs *fs)
 	return fs->handover.writes > 0 ? "the store has not answered a write" : NULL;
 }
 
+void fs_expect_pause(struct fs *fs, bool expected)
+{
+	fs->handover.expected = expected;
+}
+
 int fs_pause(struct fs *fs, uint64_t wait_ns, struct msg *m)
 {
 	uint64_t begin_ns = env_mono_ns(fs->b.env);

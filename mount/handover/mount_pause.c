@@ -1,7 +1,9 @@
 /* The old server's side of an upgrade (UPGRADE.md).
  *
  *     serving --> draining --> awaits transactions <--> parking --at rest--> saved, exits
- *        ^___________|_________________|___________________|   gives up
+ *        ^           |                 |                 |  ^
+ *        |           |                 |                 v  |
+ *        '-----------'----gives up-----'-------------- awaits calls
  */
 #include "mount/handover/mount_pause.h"
 
@@ -11,6 +13,7 @@
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "base/u64.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/dentries/mount_dentries.h"
 #include "mount/handover/anchor_link.h"
@@ -22,6 +25,8 @@
 #define GIVE_UP_NS     (10 * NS_PER_S)
 #define FIRST_ROUND_NS (20 * NS_PER_MS)
 #define FULL_ROUND     4u /* each one of so many runs all parked requests */
+#define FIRST_STALL_NS (500 * NS_PER_MS) /* for which running calls may hold up the parked ones */
+#define LAST_STALL_NS  (4 * NS_PER_S)
 
 struct rounds {
 	unsigned count;
@@ -75,8 +80,40 @@ static bool must_wait(const struct mount_request *r)
 	return false;
 }
 
+static bool runs_since(const struct mount_request *r, uint64_t ns)
+{
+	return (!r->lock_wait || r->lock_wait->interrupted) && r->trace.begin_ns <= ns;
+}
+
+/* A drop counts as a call, because it may have any number of pages to write back. */
+static bool has_calls_since(const struct mount *mt, uint64_t ns)
+{
+	const struct mount_request *r;
+	const struct mount_pages *p;
+
+	TAILQ_FOREACH(r, &mt->requests, link)
+		if (runs_since(r, ns))
+			return true;
+	LIST_FOREACH(p, &mt->pages.all, link)
+		if (p->dropping && p->mappers > 0)
+			return true;
+	return false;
+}
+
+/* Parking begins again before the program of a long call can start its next one. */
+static bool awaits_calls(struct mount *mt)
+{
+	if (mt->pause.awaited_ns != 0 && !has_calls_since(mt, mt->pause.awaited_ns)) {
+		mt->pause.awaited_ns = 0;
+		mt->pause.parking = true;
+	}
+	return mt->pause.awaited_ns != 0;
+}
+
 bool mount__pause_parks(struct mount_request *r)
 {
+	if (awaits_calls(r->mount))
+		return false;
 	if (!r->mount->pause.parking || !must_wait(r))
 		return false;
 	TAILQ_INSERT_TAIL(&r->mount->pause.parked, r, link);
@@ -173,6 +210,47 @@ static void await_transaction(struct mount *mt, struct mount_view *v, bool logs,
 	}
 }
 
+/* When an awaited call has last begun a step, or has had a page written back; or 0. */
+static uint64_t last_step_ns(struct mount *mt, uint64_t changes)
+{
+	const struct mount_request *r;
+	const struct mount_pages *p;
+	bool any = false;
+	uint64_t ns = 0;
+
+	TAILQ_FOREACH(r, &mt->requests, link) {
+		const struct trace_span *step = TAILQ_FIRST(&r->trace.spans);
+
+		if (!runs_since(r, mt->pause.awaited_ns))
+			continue;
+		p = mount__pages_of(mt, head_of(r)->nodeid);
+		if (p && (p->asked != p->done || p->syncs > 0) && p->changed > changes)
+			return now_ns(mt);
+		ns = u64_max(ns, step ? step->begin_ns : 0);
+		any = true;
+	}
+	LIST_FOREACH(p, &mt->pages.all, link)
+		if (!any && p->dropping && p->changed > changes)
+			return now_ns(mt);
+	return ns;
+}
+
+/* Serves until the calls that run now have ended, for as long as one of them advances. */
+static bool await_calls(struct mount *mt)
+{
+	uint64_t step_ns = now_ns(mt), changes = mt->pages.changes;
+
+	log_info("the upgrade waits for a long call: see `paxfs slow`");
+	mt->pause.awaited_ns = step_ns;
+	mount__unpause(mt);
+	while (look_again(mt) == 0 && awaits_calls(mt) && now_ns(mt) - step_ns < GIVE_UP_NS) {
+		step_ns = u64_max(step_ns, last_step_ns(mt, changes));
+		changes = mt->pages.changes;
+	}
+	mt->pause.awaited_ns = 0;
+	return mt->pause.parking && !mt->stopping;
+}
+
 /* ---- the pause ---- */
 
 /* Work that no successor could continue; or NULL. */
@@ -182,7 +260,7 @@ static const char *unfinished(struct mount *mt)
 	const struct mount_pages *p;
 
 	TAILQ_FOREACH(r, &mt->requests, link)
-		if (!r->lock_wait || r->lock_wait->interrupted)
+		if (runs_since(r, UINT64_MAX))
 			return "a call does not end: see `paxfs slow`";
 	LIST_FOREACH(p, &mt->pages.all, link)
 		if (p->asked != p->done)
@@ -217,10 +295,11 @@ static int try_to_rest(struct mount *mt, uint64_t end_ns, struct msg *m)
 	return msg_set(m, ERR_BUSY, "%s", why);
 }
 
-static int come_to_rest(struct mount *mt, struct msg *m)
+/* ERR_WOULD_BLOCK: calls still run after @stall_ns of parking. */
+static int park(struct mount *mt, uint64_t stall_ns, struct msg *m)
 {
-	uint64_t end_ns = now_ns(mt) + GIVE_UP_NS;
-	struct rounds rounds = {0};
+	uint64_t parked_ns = now_ns(mt), end_ns = parked_ns + GIVE_UP_NS;
+	struct rounds rounds = {.next_ns = parked_ns + FIRST_ROUND_NS};
 	bool waited = false;
 	int err = ERR_BUSY;
 
@@ -230,14 +309,30 @@ static int come_to_rest(struct mount *mt, struct msg *m)
 			waited = true;
 			continue;
 		}
-		if (!mt->pause.parking)
-			rounds = (struct rounds){.next_ns = now_ns(mt) + FIRST_ROUND_NS};
+		if (!mt->pause.parking) {
+			parked_ns = now_ns(mt);
+			rounds = (struct rounds){.next_ns = parked_ns + FIRST_ROUND_NS};
+		}
 		mt->pause.parking = true;
 		err = try_to_rest(mt, end_ns, m);
+		if (err == ERR_BUSY && now_ns(mt) - parked_ns >= stall_ns &&
+		    has_calls_since(mt, UINT64_MAX))
+			return ERR_WOULD_BLOCK;
 		if (err == ERR_BUSY && now_ns(mt) >= rounds.next_ns)
 			run_round(mt, &rounds);
 	} while (err == ERR_BUSY && now_ns(mt) < end_ns && look_again(mt) == 0);
 	return err;
+}
+
+/* On a slow store every call is long, so each try parks for twice as long. */
+static int come_to_rest(struct mount *mt, struct msg *m)
+{
+	for (uint64_t stall_ns = FIRST_STALL_NS;; stall_ns *= 2) {
+		int err = park(mt, stall_ns, m);
+
+		if (err != ERR_WOULD_BLOCK || stall_ns >= LAST_STALL_NS || !await_calls(mt))
+			return err;
+	}
 }
 
 /* Nothing here waits, so the state stays true. A clean end would close the session. */
@@ -264,9 +359,11 @@ static void pause_main(void *arg)
 	struct mount *mt = arg;
 	struct msg m = {""};
 
+	fs_expect_pause(mt->fs, true);
 	if (!mt->stopping && drain(mt, false, &m) == 0 && drain(mt, true, &m) == 0 &&
 	    come_to_rest(mt, &m) == 0)
 		save_and_exit(mt, &m);
+	fs_expect_pause(mt->fs, false);
 	mount__unpause(mt);
 	anchor_link_refuse(mt->cfg->anchor, mt->stopping ? "the mount is ending" : m.text);
 }

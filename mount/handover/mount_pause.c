@@ -85,17 +85,12 @@ static bool runs_since(const struct mount_request *r, uint64_t ns)
 	return (!r->lock_wait || r->lock_wait->interrupted) && r->trace.begin_ns <= ns;
 }
 
-/* A drop counts as a call, because it may have any number of pages to write back. */
 static bool has_calls_since(const struct mount *mt, uint64_t ns)
 {
 	const struct mount_request *r;
-	const struct mount_pages *p;
 
 	TAILQ_FOREACH(r, &mt->requests, link)
-		if (runs_since(r, ns))
-			return true;
-	LIST_FOREACH(p, &mt->pages.all, link)
-		if (p->dropping && p->mappers > 0)
+		if (r->fiber && runs_since(r, ns))
 			return true;
 	return false;
 }
@@ -215,7 +210,6 @@ static uint64_t last_step_ns(struct mount *mt, uint64_t changes)
 {
 	const struct mount_request *r;
 	const struct mount_pages *p;
-	bool any = false;
 	uint64_t ns = 0;
 
 	TAILQ_FOREACH(r, &mt->requests, link) {
@@ -227,11 +221,7 @@ static uint64_t last_step_ns(struct mount *mt, uint64_t changes)
 		if (p && (p->asked != p->done || p->syncs > 0) && p->changed > changes)
 			return now_ns(mt);
 		ns = u64_max(ns, step ? step->begin_ns : 0);
-		any = true;
 	}
-	LIST_FOREACH(p, &mt->pages.all, link)
-		if (!any && p->dropping && p->changed > changes)
-			return now_ns(mt);
 	return ns;
 }
 
@@ -295,7 +285,7 @@ static int try_to_rest(struct mount *mt, uint64_t end_ns, struct msg *m)
 	return msg_set(m, ERR_BUSY, "%s", why);
 }
 
-/* ERR_WOULD_BLOCK: calls still run after @stall_ns of parking. */
+/* ERR_WOULD_BLOCK: one call has run through @stall_ns of parking. */
 static int park(struct mount *mt, uint64_t stall_ns, struct msg *m)
 {
 	uint64_t parked_ns = now_ns(mt), end_ns = parked_ns + GIVE_UP_NS;
@@ -316,7 +306,7 @@ static int park(struct mount *mt, uint64_t stall_ns, struct msg *m)
 		mt->pause.parking = true;
 		err = try_to_rest(mt, end_ns, m);
 		if (err == ERR_BUSY && now_ns(mt) - parked_ns >= stall_ns &&
-		    has_calls_since(mt, UINT64_MAX))
+		    has_calls_since(mt, now_ns(mt) - stall_ns))
 			return ERR_WOULD_BLOCK;
 		if (err == ERR_BUSY && now_ns(mt) >= rounds.next_ns)
 			run_round(mt, &rounds);

@@ -10,7 +10,7 @@ struct mount_dentry {
 	fs_ino parent;		     /* 0: unknown */
 	char *key;		     /* owned: the parent's number, the name, NUL. NULL: unknown */
 	struct mount_follow *follow; /* or NULL */
-	uint64_t retry_ns;	     /* after a follow has failed */
+	uint64_t retry_ns;	     /* no GETATTR starts a follow before it */
 	UT_hash_handle hh, by_name;
 };
 

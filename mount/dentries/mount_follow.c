@@ -177,6 +177,9 @@ static void start(struct mount *mt, struct mount_dentry *d)
 		mem_free(f);
 		return;
 	}
+	/* A walk through cached names sends no LOOKUP, so the record may stay wrong. */
+	if (mt->cfg->options->cache_close || mt->cfg->options->entry_timeout_ns)
+		d->retry_ns = now_ns(mt) + MOUNT_DIR_NS;
 	d->follow = f;
 	LIST_INSERT_HEAD(&mt->dentries->follows, f, link);
 }

@@ -218,6 +218,16 @@ test_a_successor_follows() {
 	mv "$THERE/new/job" "$THERE/running/"
 	says ../state running
 }
+test_cached_names_cause_no_endless_walks() {
+	local io before
+	begin entry_timeout=600
+	enter_job
+	"$PAXFS" mount --upgrade "$MNT2"
+	io=/proc/$(server_of "$(pgrep -of " $MNT2 ")")/io
+	before=$(awk '/^syscw/ {print $2}' "$io")
+	perl -e 'stat "." or die for 1 .. 100'
+	[ $(($(awk '/^syscw/ {print $2}' "$io") - before)) -lt 1000 ] # 200 answers; 800 walks would add 3,000
+}
 test_a_move_out_of_the_mount_is_logged() {
 	mkdir "$MNT"/{top,topmost}
 	begin subdir=/top

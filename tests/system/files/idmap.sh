@@ -99,6 +99,7 @@ test_a_volume_of_the_driver() {
 	kernel_maps_ids || return 0
 	ask volume create /a
 	anchor_start
+	# shellcheck disable=SC2119 # it needs no option
 	driver_start
 	FS_GROUP=9 publish a /a one idmap
 	"$PROG/inpod" "$K/pods/one" setpriv --reuid 7 --regid 7 --groups 9 touch f

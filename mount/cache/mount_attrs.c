@@ -36,6 +36,7 @@ _Static_assert(CLAIM_TRUST_NS + FS_STABLE_NS < CLAIM_GRACE_NS, "and before the c
 struct mount_timed {
 	struct fs_attr attr; /* that the kernel has */
 	uint64_t end_ns;     /* by the kernel's clock, or RUNNING */
+	bool answered;	     /* without a timeout, since the last notice */
 	UT_hash_handle hh;
 };
 
@@ -87,6 +88,9 @@ static int notify(struct mount *mt, fs_ino ino)
  * inode. */
 static void expire(struct mount *mt, struct mount_timed *t)
 {
+	if (t->answered && t->end_ns != RUNNING && mt->kernel->now_ns() < t->end_ns)
+		(void)notify(mt, t->attr.ino);
+	t->answered = false;
 	if (t->end_ns != RUNNING)
 		return;
 	if (notify(mt, t->attr.ino) == -ENOENT && mount__inode_find(mt->inodes, t->attr.ino)) {
@@ -317,13 +321,18 @@ static uint64_t exact_timeout_ns(struct mount *mt, const struct fs_attr *a)
 
 uint64_t mount__attrs_timeout_ns(struct mount *mt, const struct fs_attr *a)
 {
+	struct mount_timed *t;
 	uint64_t timeout_ns;
 
 	if (mt->cfg->options->attr_timeout_ns && fs_seems_sparse(mt->fs, a->ino))
 		return 0; /* only the answer to stat(2) has counted the blocks */
 	timeout_ns = exact_timeout_ns(mt, a);
-	/* Even without a timeout, an answer revives the time of an earlier one for a moment. */
-	if (timeout_ns == 0 && only_asks() && find_unended(mt, a->ino))
+	/* Even without a timeout, an answer revives the time of an earlier one for a moment. If it
+	 * repeats stable attributes, its notice can wait for their change. */
+	t = timeout_ns == 0 && only_asks() ? find_unended(mt, a->ino) : NULL;
+	if (t && memcmp(&t->attr, a, sizeof(*a)) == 0 && fs_attr_is_stable(mt->fs, a))
+		t->answered = true;
+	else if (t)
 		(void)notify(mt, a->ino);
 	return u64_max(timeout_ns, mt->cfg->options->attr_timeout_ns);
 }

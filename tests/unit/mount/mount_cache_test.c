@@ -153,13 +153,18 @@ static struct caller *caller_of(pid_t thread)
 
 static bool shows(pid_t thread)
 {
-	return thread && !caller_of(thread)->hidden;
+	const struct caller *c = caller_of(thread);
+
+	return thread && c && !c->hidden;
 }
 
 static void glance(UNUSED struct mount *mount, struct mount_sight *s, bool times)
 {
-	s->calls = shows(s->thread) ? caller_of(s->thread)->calls + 1 : 0;
-	s->ticks = times ? caller_of(s->thread)->cpu_ns / CPU_TICK_NS + 1 : 0;
+	const struct caller *c = caller_of(s->thread);
+
+	CHECK(c);
+	s->calls = c->hidden ? 0 : c->calls + 1;
+	s->ticks = times ? c->cpu_ns / CPU_TICK_NS + 1 : 0;
 }
 
 /* The sight may be old when it arrives. */
@@ -629,7 +634,7 @@ static void stat_beside(fiber_fn *other)
 {
 	struct fiber_group group = {0};
 
-	stat_each_ms(&m.callers[0], 10);
+	(void)walk(&m.callers[0], 'f'); /* without a timeout, whose end would begin a backoff */
 	CHECK(fiber_group_start(&group, sched, other, &m.callers[1]) == 0);
 	(void)fiber_sleep(50 * NS_PER_MS);
 	change(PLAIN, PLAIN);

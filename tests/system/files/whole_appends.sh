@@ -18,10 +18,12 @@ play() { # play CASE: of appendplay, in each mode
 		"$PROG/appendplay" "$1" "$dir" "$T/side-b-$mode/${dir##*/}"
 	done
 }
+has_state() { grep -q "^State:.$2" "/proc/$1/status"; }
+sleeps_in_exec() { has_state "$1" D && ! grep -q appendplay "/proc/$1/cmdline"; }
 
 test_start() {
 	local side
-	store_up 1 2
+	store_up 3 2
 	for side in "${MODES[@]/#/a-}" "${MODES[@]/#/b-}"; do
 		mkdir "$T/side-$side"
 		PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount --log "$T/data/$side.log" -o "${side#?-}" \
@@ -40,7 +42,24 @@ test_large_writes() { play large; }
 test_a_busy_mount_lets_others_in() { play fairness; }
 test_aio_keeps_its_order() { play aio_order; }
 test_aio_takes_no_later_flag() { play aio_then_flag; }
-test_exec_waits_for_aio() { play aio_exec; }
+test_exec_waits_for_aio() {
+	local caller server was_in_exec=true
+	server=$(server_of "$(mount_pid)")
+	mkdir "$MNT/exec"
+	"$PROG/appendplay" aio_exec "$MNT/exec" "$T/side-b-rw/exec" &
+	caller=$!
+	until_true 60 has_state "$caller" T
+	kill -STOP "$server"
+	kill -CONT "$caller"
+	until_true 30 sleeps_in_exec "$caller" || was_in_exec=false
+	kill -CONT "$server"
+	if ! until_true 30 gone "$caller"; then
+		umount -cf "$MNT" # the caller ignores signals
+		false
+	fi
+	wait "$caller"
+	$was_in_exec
+}
 test_only_unseen_calls_get_warnings() {
 	local mode
 	[ "$(cat "$T"/data/[ab]-*.log | grep -ci 'warn.*append')" = 0 ]

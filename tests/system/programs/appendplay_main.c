@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <linux/aio_abi.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -24,7 +25,7 @@
 #define BUFFERS	     700 /* three requests */
 #define LINE	     31L
 #define SERIES	     500 /* of writes, which can use up the mount's budget of looks */
-#define AIO_WRITES   32
+#define FLOODS_MAX   50000 /* a mount with a claim appends from memory */
 #define COUNT(array) (sizeof(array) / sizeof(*(array)))
 #define MUST(fact)   must(fact, __LINE__, #fact)
 
@@ -204,8 +205,10 @@ static void large(void)
 
 static void *flood(void *unused)
 {
-	for (; !stops; floods++)
+	for (; !stops; floods++) {
+		MUST(floods < FLOODS_MAX);
 		append(1, 0);
+	}
 	return unused;
 }
 
@@ -224,7 +227,6 @@ static void fairness(void)
 		while (floods < before)
 			sched_yield();
 		append(0, 1);
-		printf("waited for %d appends\n", floods - before);
 	}
 	stops = true;
 	MUST(pthread_join(other, NULL) == 0);
@@ -241,7 +243,7 @@ static void submit(int fd, const struct iovec *vector, int count, off_t offset, 
 			       .aio_nbytes = (unsigned)count,
 			       .aio_offset = offset};
 
-	MUST(context || syscall(SYS_io_setup, AIO_WRITES, &context) == 0);
+	MUST(context || syscall(SYS_io_setup, 1L, &context) == 0);
 	MUST(syscall(SYS_io_submit, context, 1L, (struct iocb *[]){&request}) == 1);
 }
 
@@ -274,19 +276,19 @@ static void aio_order(void)
  * the mount knows, but the caller of AIO does not wait. */
 static int open_extended(void)
 {
-	int fd = open_log(0, O_WRONLY | O_DIRECT);
+	int fd = open_log(0, O_WRONLY | O_DIRECT), other = open_log(1, O_WRONLY);
 
-	MUST(ftruncate(open_log(1, O_WRONLY), MIB) == 0 && lseek(fd, 0, SEEK_END) == MIB);
+	MUST(ftruncate(other, MIB) == 0 && close(other) == 0 && lseek(fd, 0, SEEK_END) == MIB);
 	return fd;
 }
 
-/* exec locks the process's files in /proc, and then waits for its AIO. */
+/* In Linux 6.12, exec locks the files in /proc while it waits for AIO. */
 static void aio_exec(void)
 {
 	int fd = open_extended();
 
-	for (int i = 0; i < AIO_WRITES; i++)
-		submit(fd, &(struct iovec){memory[0], PAGE}, 1, i * PAGE, 0);
+	MUST(raise(SIGSTOP) == 0); /* until the test has frozen the mount */
+	submit(fd, &(struct iovec){memory[0], PAGE}, 1, 0, 0);
 	MUST(execl("/bin/true", "true", NULL) == 0);
 }
 

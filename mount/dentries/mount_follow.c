@@ -136,6 +136,18 @@ static void await_drop(struct mount_follow *f)
 		(void)fiber_cond_wait(progress, now_ns(f->mount) + POLL_NS);
 }
 
+static void warn_if_late(const struct mount_follow *f)
+{
+	static struct logger_limit limit;
+
+	if (f->has_moved && now_ns(f->mount) >= f->end_ns)
+		logger_write_limited(&limit, 1, LOG_WARN_,
+				     "a directory that is in use (inode %" PRIu64 ") was moved, and its "
+				     "new path was %s: `..` may have been the old parent meanwhile",
+				     fs_ino_shown(f->ino),
+				     f->blocked_ns >= BLOCKED_NS ? "locked" : "slow to find");
+}
+
 static void follower_main(void *arg)
 {
 	struct mount_follow *f = arg;
@@ -148,6 +160,8 @@ static void follower_main(void *arg)
 	} while (f->dropping && is_wanted(f));
 	if (errnum && is_wanted(f))
 		give_up(f, errnum);
+	else if (is_wanted(f))
+		warn_if_late(f);
 	mount__follow_cancel(f);
 	LIST_REMOVE(f, link);
 	mem_free(f);

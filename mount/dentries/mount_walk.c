@@ -29,6 +29,7 @@ static int look_up_names(struct mount_walk *w)
 
 	if (root < 0 || !mount__is_at(w->job.mount, root, ""))
 		return EXDEV;
+	w->walker = gettid(); /* not earlier: a clone waits for all mount calls of the machine */
 	for (char *rest = w->path; rest;) {
 		int next = (int)syscall(SYS_openat2, dir, strsep(&rest, "/"), &how, sizeof(how));
 
@@ -50,7 +51,6 @@ static void *walker_main(void *arg)
 		w->errnum = errno;
 		return NULL;
 	}
-	w->walker = gettid();
 	w->errnum = look_up_names(w);
 	w->walker = 0;
 	(void)close_range(0, ~0u, 0); /* a join does not wait for a thread's descriptors */

@@ -109,11 +109,12 @@ static int copy_all(struct copy *c)
 	return err;
 }
 
+/* The kernel refuses O_APPEND. Only it knows whether fcntl has cleared that flag since the open. */
 static int check(const struct copy *c)
 {
 	if (c->to->fs->o.read_only)
 		return ERR_READ_ONLY;
-	if (!(c->from->flags & FS_O_READ) || !(c->to->flags & FS_O_WRITE) || c->to->flags & FS_O_APPEND)
+	if (!(c->from->flags & FS_O_READ) || !(c->to->flags & FS_O_WRITE))
 		return ERR_BAD_HANDLE;
 	if (c->from->node->seen.type == FS_T_DIR || c->to->node->seen.type == FS_T_DIR)
 		return ERR_IS_DIR;

@@ -80,6 +80,16 @@ static int get_digest(fuse_req_t req, struct buf *out)
 	return buf_ok(out) ? 0 : ERR_NOMEM;
 }
 
+static int get_stored(struct fs *fs, fs_ino ino, const char *name, size_t size, struct buf *value)
+{
+	int err = fs_getxattr(fs, ino, slice_str(name), value);
+	struct mount_pages *p = mount__pages_here(ino);
+
+	if (p && !err && size == 0 && is_capability(name))
+		p->showed_capability = true;
+	return err;
+}
+
 /* Before every write the kernel asks for the size of security.capability, to take it away. The
  * write's own transaction does that, so the answer may be as old as the last look at the file. */
 void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t size)
@@ -111,7 +121,7 @@ void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t si
 					   (size == 0 && fs_capability_known_absent(fs, ino))))
 		mount__reply_err(req, ERR_NO_DATA);
 	else
-		reply_xattr(req, fs_getxattr(fs, ino, slice_str(name), &value), &value, size);
+		reply_xattr(req, get_stored(fs, ino, name, size, &value), &value, size);
 	buf_release(&value);
 }
 
@@ -165,11 +175,12 @@ void mount__removexattr(fuse_req_t req, fuse_ino_t ino, const char *name)
 		return;
 	err = fs_removexattr_by(fs, ino, slice_str(name), &w);
 	p = mount__pages_here(ino);
-	if (p && is_capability(name))
+	if (p && is_capability(name)) {
+		/* A write must not fail because another write has removed it first. */
+		if (err == ERR_NO_DATA && p->showed_capability)
+			err = 0;
+		p->showed_capability = false;
 		p->lost_privileges = true;
-	/* a write that takes it away through here comes second to one whose transaction already did
-	 */
-	if (err == ERR_NO_DATA && is_capability(name) && fs_written_here(fs, ino))
-		err = 0;
+	}
 	mount__reply_err(req, err);
 }

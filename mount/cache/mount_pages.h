@@ -39,6 +39,7 @@ struct mount_pages {
 	bool contended;			  /* in a view: a reader and a writer have met */
 	bool atime_due;			  /* -o strictatime: an open has kept the pages */
 	bool lost_privileges;		  /* set-id bits or capabilities; until the next write */
+	bool showed_capability;		  /* to a writer, which will remove it */
 	uint32_t outsider;		  /* mount_caller.c: a user who is not in the group; or 0 */
 	uint64_t changed;		  /* mount.pages.changes after its last change here */
 	uint64_t resizes;		  /* answers that set the kernel's size */

@@ -1,5 +1,6 @@
 /* rename(2): one transaction over up to four inodes and two names. */
 #include "fs/pending/pending.h"
+#include "fs/rights/acl.h"
 #include "fs/rights/rights.h"
 
 struct move {
@@ -14,6 +15,8 @@ struct move {
 	bool ordered; /* a directory changes its parent */
 	const struct fs_cred *cred; /* whose the whiteout is; NULL: none is left behind */
 	uint64_t counter;	    /* its number's */
+	struct fs_parent home;	    /* of the whiteout, which inherits from it */
+	struct fs_default inherited;
 	bool nothing; /* both names are the same inode: done */
 	bool denied;  /* the new parent's permissions have changed: the kernel looks again */
 	uint64_t absent_from, absent_to; /* versions of the names under which an inode was absent */
@@ -148,15 +151,19 @@ static void add_moved(struct fs_op *op, const struct fs_dentry *d, const struct 
 }
 
 /* A character device 0:0 where the name was: for overlayfs, "deleted here". */
-static void add_whiteout(struct fs_op *op, const struct move *v)
+static int add_whiteout(struct fs_op *op, struct move *v)
 {
-	struct fs_inode none = {.perm = 0}, rec; /* it inherits nothing: nobody uses it */
 	struct fs_make q = {.cred = v->cred, .parent = v->from.dir, .mode = S_IFCHR};
 	fs_ino ino = fs__new_number(op->fs, v->counter, v->from.dir, q.mode);
+	struct fs_inode rec;
+	int err;
 
-	fs__new_inode(&q, &none, ino, &rec);
+	fs__if_parent(op, &v->home);
+	fs__new_inode(&q, &v->home.rec, ino, &rec);
+	err = fs__default_add(op, &q, &v->inherited, ino, &rec);
 	fs__put_dentry(op, &v->from, ino, rec.type, v->from.entry.tie);
 	fs__put_inode(op, ino, &rec, (struct slice){0});
+	return err;
 }
 
 static void add_move(struct fs_op *op, struct move *v)
@@ -170,9 +177,7 @@ static void add_move(struct fs_op *op, struct move *v)
 	if (exchange(v)) {
 		fs__put_dentry(op, &v->from, v->to.entry.ino, v->to.entry.type, v->from.entry.tie);
 		add_moved(op, &v->to.entry, &v->from);
-	} else if (v->cred) {
-		add_whiteout(op, v);
-	} else {
+	} else if (!v->cred) {
 		txn_delete(&op->m, fs__key_slice(&v->from.key));
 	}
 	if (other_parent(v)) {
@@ -188,10 +193,14 @@ static void add_move(struct fs_op *op, struct move *v)
 /* 0: done. ERR_ABORTED: again, with what is known now. ERR_CONDITION: look again. */
 static int try_move(struct fs_op *op, struct move *v)
 {
-	int err, whose;
+	int whose, err = v->cred ? fs__default_known(op->fs, &v->home, &v->inherited) : 0;
 
 	fs__op_reset(op);
 	add_conditions(op, v);
+	if (!err && v->cred)
+		err = add_whiteout(op, v);
+	if (err)
+		return err;
 	add_move(op, v);
 	err = fs__exec_by(op, v->by);
 	if (fs__failed_at(op, err, v->from_cond))
@@ -205,6 +214,10 @@ static int try_move(struct fs_op *op, struct move *v)
 	if (fs__failed_at(op, err, v->parent.cond)) {
 		err = fs__parent_changed(op, &v->parent);
 		v->denied = err == ERR_STALE;
+		return err ? err : ERR_ABORTED;
+	}
+	if (v->cred && fs__failed_at(op, err, v->home.cond)) {
+		err = fs__parent_changed(op, &v->home);
 		return err ? err : ERR_ABORTED;
 	}
 	if (v->ordered && fs__failed_at(op, err, v->order.cond))
@@ -292,6 +305,30 @@ static bool conclusive(int err, bool fresh, struct move *v, uint64_t *stale)
 	return false;
 }
 
+static bool lies_above(struct fs *fs, const struct fs_name *n, fs_ino dir)
+{
+	return n->present && is_dir(n) && n->dir != dir &&
+	       fs__order_walk(fs, n->entry.ino, dir) == ERR_INVAL;
+}
+
+/* The kernel has found no such fault, so a name has changed since. Of several faults, Linux reports a
+ * directory above the other name first, then missing rights, then the types. */
+static int first_refusal(struct fs *fs, struct move *v, int err)
+{
+	int rights;
+
+	if (err != ERR_NOT_DIR && err != ERR_IS_DIR && err != ERR_PERM && err != ERR_ACCESS)
+		return err;
+	if (lies_above(fs, &v->from, v->to.dir))
+		return ERR_INVAL;
+	if (lies_above(fs, &v->to, v->from.dir))
+		return exchange(v) ? ERR_INVAL : ERR_NOT_EMPTY;
+	rights = fs__caller_may_unname(v->by, &v->from, false, true);
+	if (!rights)
+		rights = fs__caller_may_unname(v->by, &v->to, false, true);
+	return rights == ERR_PERM || rights == ERR_ACCESS ? rights : err;
+}
+
 static int run(struct fs_op *op, struct move *v)
 {
 	/* The target's absence is no hint: the kernel has asked, but nothing is remembered. */
@@ -306,7 +343,7 @@ static int run(struct fs_op *op, struct move *v)
 		if (!err)
 			err = move_known(op, v, fresh);
 		if (conclusive(err, fresh, v, &stale))
-			return err;
+			return v->by->caller ? first_refusal(op->fs, v, err) : err;
 		err = fresh ? fs__op_conflict(op) : 0;
 		if (err)
 			return err;
@@ -354,6 +391,9 @@ static int rename_as(struct fs_actor *by, const struct fs_cred *whiteout, fs_ino
 	if (!err && whiteout) {
 		v.cred = whiteout;
 		err = exchange(&v) ? ERR_INVAL : fs__ino_beside(fs, parent, &v.counter);
+		v.home.ino = parent;
+		if (!err)
+			err = fs__parent_known(fs, &v.home);
 	}
 	if (err)
 		return err;
@@ -363,6 +403,7 @@ static int rename_as(struct fs_actor *by, const struct fs_cred *whiteout, fs_ino
 	if (!err && !v.nothing)
 		forget(fs, &v);
 	fs__op_end(&op);
+	fs__default_release(&v.inherited);
 	if (err == ERR_ABSENT_RECORD || (err == ERR_STALE && v.to.present && !v.denied && !fs->view))
 		return ERR_CORRUPT;
 	return err;

@@ -228,17 +228,16 @@ static void can_make(const struct fsim_call *c)
 }
 
 /* The mode of what is made, and the lists that it inherits. */
-static uint32_t inherit(const struct fsim_call *c)
+static uint32_t inherit(const struct fsim_call *c, uint32_t mode)
 {
 	const struct fsim_version *v = fsim__now(OBJ_XATTR, c->dir, FSIM_X_DEFAULT);
 	struct slice list = v->data;
-	uint32_t mode;
 
 	if (c->kind == CALL_SYMLINK)
 		return 0777;
 	if (!v->value)
-		return c->mode;
-	mode = fsim__list_mode(list) & c->mode;
+		return mode;
+	mode &= fsim__list_mode(list);
 	if (c->kind == CALL_MKDIR)
 		fsim__set(c, OBJ_XATTR, c->made, FSIM_X_DEFAULT, 1, list);
 	if (fsim__list_is_full(list))
@@ -257,7 +256,7 @@ static void do_make(struct fsim_call *c)
 	i->apart = c->name == NAME_REG || c->name == NAME_LOG;
 	put(c, OBJ_LIFE, c->made, 0, 1);
 	add_links(c, c->made, dir ? 2 : 1);
-	put(c, OBJ_MODE, c->made, 0, inherit(c));
+	put(c, OBJ_MODE, c->made, 0, inherit(c, c->mode));
 	put(c, OBJ_DATA, c->made, 0, link ? c->data.len : 0);
 	i->target = c->data;
 	if (dir) {
@@ -334,7 +333,7 @@ static void leave_whiteout(const struct fsim_call *c)
 	inode_add(c->made, S_IFCHR);
 	put(c, OBJ_LIFE, c->made, 0, 1);
 	add_links(c, c->made, 1);
-	put(c, OBJ_MODE, c->made, 0, 0);
+	put(c, OBJ_MODE, c->made, 0, inherit(c, 0));
 	touch(c, c->made);
 	put(c, OBJ_ATIME, c->made, 0, c->stamp);
 	set_name(c, c->dir, c->name, c->made);

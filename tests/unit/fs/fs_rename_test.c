@@ -1,4 +1,5 @@
 /* rename(2) in all its cases. */
+#include "fs/rights/fs_caller.h"
 #include "tests/lib/fs_case.h"
 
 #define ROOT FS_ROOT_INO
@@ -224,6 +225,32 @@ FSC_CASE(not_into_its_own_subtree)
 	CHECK_ERR(fsc_rename(m, c, "b", ROOT, "a", 0), ERR_NOT_EMPTY);
 }
 
+static const struct fs_powers *no_powers(struct fs_caller *c)
+{
+	static const struct fs_powers none = {.knows_groups = true, .unprivileged = true};
+
+	(void)c;
+	return &none;
+}
+
+/* The kernel lets such calls through only if another mount changes a name meanwhile. */
+FSC_CASE(faults_come_in_the_order_of_linux)
+{
+	struct fs_caller c = {.uid = fsc_cred.uid + 1, .powers = no_powers};
+	struct slice dir = slice_str("d"), file = slice_str("f");
+	fs_ino d = fsc_mkdir(m, ROOT, "d");
+	struct fs_attr a;
+
+	fsc_file(m, d, "f", "one");
+	fsc_mkdir(m, d, "d");
+	CHECK_OK(fs_setattr(m->fs, d, FS_SET_MODE, &(struct fs_attr){.mode = 01777}, &a));
+	CHECK_ERR(fs_rename_for(m->fs, &c, NULL, d, file, ROOT, dir, 0), ERR_NOT_EMPTY);
+	CHECK_ERR(fs_rename_for(m->fs, &c, NULL, ROOT, dir, d, file, 0), ERR_INVAL);
+	CHECK_ERR(fs_rename_for(m->fs, &c, NULL, d, file, d, dir, 0), ERR_PERM);
+	c.uid = fsc_cred.uid;
+	CHECK_ERR(fs_rename_for(m->fs, &c, NULL, d, file, d, dir, 0), ERR_IS_DIR);
+}
+
 /* ---- whiteouts ---- */
 
 FSC_CASE(a_whiteout_takes_the_old_name)
@@ -251,6 +278,17 @@ FSC_CASE(a_whiteout_takes_the_old_name)
 	CHECK_OK(fs_rename_whiteout(m->fs, &fsc_cred, far, slice_str("g"), far, slice_str("h"), 0));
 	CHECK_U64_EQ(fsc_ino(m, far, "h"), f);
 	CHECK_U64_EQ(fsc_attr(m, fsc_ino(m, far, "g")).mode, S_IFCHR);
+}
+
+FSC_CASE(a_whiteout_inherits_the_group)
+{
+	fs_ino d = fsc_mkdir(m, ROOT, "d");
+	struct fs_attr a, in = {.mode = 02777, .gid = fsc_cred.gid + 1};
+
+	fsc_file(m, d, "f", "one");
+	CHECK_OK(fs_setattr(m->fs, d, FS_SET_MODE | FS_SET_GID, &in, &a));
+	CHECK_OK(fs_rename_whiteout(m->fs, &fsc_cred, d, slice_str("f"), ROOT, slice_str("g"), 0));
+	CHECK_U64_EQ(fsc_attr(m, fsc_ino(m, d, "f")).gid, in.gid);
 }
 
 FSC_CASE(a_directory_leaves_a_whiteout)
@@ -359,7 +397,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_directory_over_a_full_one),
 	CHECK_TEST(kinds_do_not_replace_each_other),
 	CHECK_TEST(not_into_its_own_subtree),
+	CHECK_TEST(faults_come_in_the_order_of_linux),
 	CHECK_TEST(a_whiteout_takes_the_old_name),
+	CHECK_TEST(a_whiteout_inherits_the_group),
 	CHECK_TEST(a_directory_leaves_a_whiteout),
 	CHECK_TEST(exchange_of_files),
 	CHECK_TEST(exchange_of_a_file_and_a_directory),

@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 BUILD=${BUILD:-build}
 JOBS=${JOBS:-2}
 MAKE=${MAKE:-make}
-PARTS=${PARTS:-sim shards seeds fuzz mutants asan lint lint-c models nemesis pages cache-close cache-fsync txn-faults troubles closed spread growth failpoints late-jobs}
+PARTS=${PARTS:-sim shards seeds fuzz mutants asan lint lint-c models nemesis pages differ cache-close cache-fsync txn-faults troubles closed spread growth failpoints late-jobs}
 make_part=("$MAKE" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$JOBS")
 seeded=(unit/check/check_elle unit/check/check_sums unit/check/check_wgl scenario/consensus_random scenario/txn_bank
 	scenario/kv_node_door)
@@ -33,7 +33,7 @@ for name in $PARTS; do
 	lint-c) part lint-c "${make_part[@]}" TIDY_STEPS=225000 CPPCHECK_ALL=1 LINT_FILES=500 lint-c || true ;;
 	asan | lint | models) part "$name" "${make_part[@]}" "$name" || true ;;
 	mutants) part mutants env PICK="${PICK:-5}" "${make_part[@]}" mutants || true ;;
-	nemesis | pages | cache-close | cache-fsync | txn-faults | troubles | closed | spread | growth | failpoints | late-jobs)
+	nemesis | pages | differ | cache-close | cache-fsync | txn-faults | troubles | closed | spread | growth | failpoints | late-jobs)
 		if [ "$(id -u)" -ne 0 ]; then
 			not_run+=("$name: needs root to mount; use: sudo make hunt")
 		elif [ "$name" = nemesis ] || [ "$name" = spread ]; then
@@ -49,6 +49,9 @@ for name in $PARTS; do
 			MOUNT_OPTIONS=cache=$mode part "$mode-pages" env BUILD="$BUILD" PAGES_SECONDS=60 \
 				PAGES_SEED="${PAGES_SEED:-$SRANDOM}" PAGES_KILL=1 tests/system/run.sh pages || true
 			MOUNT_OPTIONS=cache=$mode part "$mode-suites" "${make_part[@]}" suites || true
+		elif [ "$name" = differ ]; then
+			part differ env BUILD="$BUILD" DIFFER_SEED="${DIFFER_SEED:-$SRANDOM}" \
+				DIFFER_SEEDS="${DIFFER_SEEDS:-1000}" tests/system/run.sh differ || true
 		elif [ "$name" = txn-faults ]; then
 			part txn-faults env BUILD="$BUILD" TXN_SEED="${TXN_SEED:-$SRANDOM}" \
 				tests/system/run.sh txn_faults || true

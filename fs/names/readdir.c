@@ -43,6 +43,8 @@ static int give_dots(struct listing *l)
 		return err;
 	if (rec.type != FS_T_DIR)
 		return ERR_NOT_DIR;
+	if (rec.nlink == 0) /* POSIX: rmdir removes both */
+		return 0;
 	fs__atime_touch(l->fs, l->dir, &rec);
 	fs__attr(l->fs, l->dir, &rec, &a);
 	if (l->cookie < COOKIE_DOT)

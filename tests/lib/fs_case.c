@@ -166,6 +166,8 @@ unsigned fsc_entries(struct fsx_mount *m, fs_ino dir)
 	unsigned n = 0;
 
 	CHECK_OK(fs_readdir(m->fs, dir, 0, false, count_entry, &n));
+	if (n == 0 && fsc_attr(m, dir).nlink == 0) /* a removed directory has no dots */
+		return 0;
 	CHECK_TRUE(n >= 2);
 	return n - 2;
 }

@@ -134,7 +134,7 @@ static void of_a_removed_directory(void)
 	DOES(mkdir("d", 0755));
 	d = opendir("d");
 	DOES(rmdir(see("d")));
-	WANT_EQ(entries(d) > 2, 0);
+	WANT_EQ(entries(d), 0);
 	closedir(d);
 }
 

@@ -47,6 +47,7 @@ test_ext4_agrees_with_itself() {
 }
 test_stale_names_are_noticed() {
 	local races
+	EP=$(store_endpoints)
 	MOUNT_OPTIONS=entry_timeout=60,attr_timeout=60 MNT2=$T/side-stale second_mount
 	for races in "" --races; do
 		! SEED=1 SEEDS=20 differ $races "$MNT" "$T/side-stale" || die "differ $races has noticed nothing"

@@ -20,7 +20,8 @@
 #define STUCK_S	      120
 #define SHRINK_S      30
 #define HEAD_START_US 400
-#define DIRECTORY_KINDS (1ull << MKDIR | 1ull << RMDIR | 1ull << RENAME | 1ull << PARENT | 1ull << LIST)
+#define DIRECTORY_KINDS                                                                            \
+	(1ull << MKDIR | 1ull << RMDIR | 1ull << RENAME | 1ull << PARENT | 1ull << LIST)
 #define USAGE                                                                                      \
 	"usage: differ [--seed FIRST] [--seeds COUNT] [--races] [--cache-close] [--go-on]\n"       \
 	"              [--without KIND,...] EXT4_DIR DIR SAME_DIR_ON_ANOTHER_MOUNT\n"
@@ -205,6 +206,16 @@ static void shrink(void)
 	answers_print(&expected[1], &seen[1]);
 }
 
+/* Before a path shows the kernel the new place of a directory. */
+static bool compare_parents(int side)
+{
+	for (int slot = 1; slot < SLOTS && !(options.without >> PARENT & 1); slot++)
+		if (!take_turn((struct call){.kind = PARENT, .side = side, .from.slot = slot},
+			       false))
+			return false;
+	return true;
+}
+
 static bool run_turns(struct dice *d)
 {
 	bool only_directories = options.seed % 6 == 0; /* otherwise files take most names */
@@ -225,6 +236,9 @@ static bool run_turns(struct dice *d)
 		if (only_directories && c.kind == RENAME)
 			c.flags &= ~RENAME_WHITEOUT;
 		same = take_turn(c, roll(d, 16));
+		if (same && only_directories && !pair.one_side && c.kind == RENAME &&
+		    expected->value == 0)
+			same = compare_parents(!side);
 		side ^= !pair.one_side && roll(d, stay) == 0;
 	}
 	if (report(same && compare_all(side) && (pair.one_side || compare_all(!side))))

@@ -63,6 +63,7 @@ struct fs_holds {
 	struct fs_queue queue; /* as seen last */
 	uint32_t others; /* the number of other mounts when `changes` of that came to be known */
 	uint64_t look_ns; /* when the dead are to be looked for */
+	uint32_t looks_skipped; /* in a row */
 
 	bool busy; /* H records are being written or deleted */
 	struct fiber_cond turn;

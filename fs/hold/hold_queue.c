@@ -535,13 +535,17 @@ static int watch(struct fs *fs, struct fs_task *t)
 	return err == ERR_TIMEOUT && h->stored < h->cursor ? 0 : err;
 }
 
-/* A look reads the records of all mounts, so a crowd shares that work. */
+/* A look reads the records of all mounts, so a crowd shares that work. The others may all be dead,
+ * so a mount skips at most twice its average. */
 static void tick(struct fs *fs)
 {
 	struct fs_holds *h = fs->holds;
 
-	if (h->look_ns && (h->others <= HOLD_CROWD || env_random(fs->b.env) % h->others < HOLD_CROWD))
+	if (h->look_ns && (h->others <= HOLD_CROWD || env_random(fs->b.env) % h->others < HOLD_CROWD ||
+			   ++h->looks_skipped > 2 * h->others / HOLD_CROWD)) {
+		h->looks_skipped = 0;
 		hold__look_for_dead(fs);
+	}
 	h->look_ns = env_mono_ns(fs->b.env) + HOLD_LOOK_NS +
 		     env_random(fs->b.env) % HOLD_LOOK_NS;
 }

@@ -146,6 +146,8 @@ int fs_file_lock(struct fs_file *f, const struct fs_lock *want, struct fs_lock_w
 			return fs_file_lost_lock(f);
 		epoch = fs->epoch;
 		err = fs_lock_set(fs, ino, want, w);
+		if (!err && want->mode != FS_LOCK_NONE) /* another owner may have removed the note */
+			note_locker(f, want);
 		if (!again(fs, epoch, err))
 			break;
 		err = 0;

@@ -153,7 +153,34 @@ PENDING_CASE(a_notice_ends_with_its_session)
 	expect_nothing_left(m);
 }
 
+static int try_first_range(void)
+{
+	struct fs_lock first = posix(1, EX, 0, 9);
+
+	return fs_file_lock(r.f, &first, NULL);
+}
+
+/* Two processes share the open file. One locks and unlocks while the other waits. */
+PENDING_CASE(a_file_learns_of_the_loss_of_an_awaited_lock)
+{
+	struct fs_lock held = posix(3, EX, 0, 9), second = posix(2, EX, 10, 19);
+	struct fs_file *holder = fsc_open(m, r.ino, RW);
+	struct call trying;
+
+	CHECK_OK(fs_file_lock(holder, &held, NULL));
+	fs_file_closing(holder);
+	begin_blocked(&trying, try_first_range);
+	CHECK_OK(fs_file_lock(r.f, &second, NULL));
+	CHECK_OK(fs_lock_release(r.c->fs, r.ino, FS_LOCK_POSIX, second.owner));
+	CHECK_OK(fs_lock_release(m->fs, r.ino, FS_LOCK_POSIX, held.owner));
+	CHECK_OK(result_of(&trying));
+	fsx_end_session(r.c);
+	fsx_next_session(r.c);
+	CHECK_ERR(put(r.f, 0, "x"), ERR_LOCK_LOST);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(a_file_learns_of_the_loss_of_an_awaited_lock),
 	CHECK_TEST(a_try_waits_for_the_release),
 	CHECK_TEST(a_delegation_hands_the_notice_over),
 	CHECK_TEST(a_question_waits_too),

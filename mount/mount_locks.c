@@ -261,7 +261,8 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 		if (err && held == FS_LOCK_NONE) /* else the owner will unlock the range anyway */
 			(void)fs_lock_set_now(mt->fs, ino, &undo);
 	}
-	if (!err && sleep && want->kind == FS_LOCK_POSIX && lost_descriptor(req, fi)) {
+	if (!err && want->mode != FS_LOCK_NONE && want->kind == FS_LOCK_POSIX &&
+	    lost_descriptor(req, fi)) {
 		release_at_last(mt, mount__fs(req), ino, FS_LOCK_POSIX, want->owner);
 		err = ERR_BAD_HANDLE;
 	}

@@ -47,6 +47,7 @@ test_deadlock_where_there_is_one() { play deadlock; }
 test_open_file_descriptions() { play descriptions; }
 test_close_gives_up() { play close; }
 test_a_close_during_a_wait_leaves_no_lock() { play cancel; }
+test_a_close_during_a_try_leaves_no_lock() { play cancel_try; }
 test_nothing_is_left() {
 	store
 	until_true 10 no_locks

@@ -442,6 +442,36 @@ static void play_cancel(void)
 	}
 }
 
+static int has_answer(const struct player *p, int ms)
+{
+	return poll(&(struct pollfd){.fd = p->fd, .events = POLLIN}, 1, ms) == 1;
+}
+
+/* The same for F_SETLK, which waits briefly after the holder has closed a descriptor. In whatever
+ * order the calls end, no lock may stay. */
+static void play_cancel_try(void)
+{
+	for (int round = 0; round < 3; round++) {
+		struct player a = enter(0), b = enter(1);
+
+		EXPECT(op(&a, 0, "cancel_try") | op(&b, 0, "cancel_try"), 0);
+		EXPECT(ask(&a, range(0, F_OFD_SETLKW, F_WRLCK, 0, 0)), 0);
+		EXPECT(ask(&a, (struct order){.what = DUP, .slot = 1}), 0);
+		EXPECT(ask(&b, simple(CLOSER, 0)), 0);
+		EXPECT(ask(&a, simple(CLOSE, 1)), 0);
+		tell(&b, range(0, F_SETLK, F_WRLCK, 0, 0));
+		while (!has_answer(&b, 20) && !sleeps_in_fcntl(&b))
+			;
+		kill(b.pid, SIGUSR2);
+		EXPECT(answers(&b) < 0, 0);
+		EXPECT(ask(&a, range(0, F_OFD_SETLK, F_UNLCK, 0, 0)), 0);
+		EXPECT(answers(&b) < 0, 0);
+		EXPECT(ask(&a, range(0, F_SETLKW, F_WRLCK, 0, 0)), 0);
+		leave(&a, SIGTERM);
+		leave(&b, SIGTERM);
+	}
+}
+
 /* Holds FILE's lock on MNT2, says so, and writes under it when told to: the answer is its exit. */
 static void play_hold(void)
 {
@@ -510,7 +540,7 @@ int main(int argc, char **argv)
 		{"deadlock", play_deadlock},   {"descriptions", play_descriptions},
 		{"close", play_close},	       {"hold", play_hold},
 		{"take", play_take},	       {"try", play_try},
-		{"cancel", play_cancel},
+		{"cancel", play_cancel},       {"cancel_try", play_cancel_try},
 	};
 
 	if (argc != 4)

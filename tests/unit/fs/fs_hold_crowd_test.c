@@ -207,7 +207,27 @@ FSC_CASE(a_crowd_shares_the_looks_for_dead_mounts)
 	CHECK_TRUE(m->x->reads - reads <= 50 * 16 * 2);
 }
 
+static uint64_t draw_no_look(struct env *env)
+{
+	(void)env;
+	return HOLD_CROWD;
+}
+
+FSC_CASE(an_unlucky_survivor_still_looks_for_dead_mounts)
+{
+	struct fsx_mount *dead[2 * HOLD_CROWD];
+
+	for (unsigned i = 0; i < 2 * HOLD_CROWD; i++)
+		dead[i] = mount_with_orphan(m->x);
+	m->x->env.random = draw_no_look;
+	for (unsigned i = 0; i < 2 * HOLD_CROWD; i++)
+		die(dead[i]);
+	expect_orphans(m, 2 * HOLD_LOOK_NS, 2 * HOLD_CROWD);
+	expect_orphans(m, 5 * HOLD_LOOK_NS, 0);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(an_unlucky_survivor_still_looks_for_dead_mounts),
 	CHECK_TEST(a_crowd_shares_the_looks_for_dead_mounts),
 	CHECK_TEST(idle_mounts_do_not_multiply_deletes),
 	CHECK_TEST(a_writing_mount_rarely_asks_for_free_space),

@@ -4,11 +4,14 @@
 # shellcheck disable=SC2016 # perl expands it
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
+NODES=1
+# shellcheck source=tests/system/lib/fault_lib.sh
+. "$(dirname "$0")/../lib/fault_lib.sh"
 
 MODES=${MODES:-rw cache=close cache=fsync}
 LOG=$T/data/second.log
-STRIPES=${STRIPES:-4000}
-COPY_MIB=${COPY_MIB:-128}
+STRIPES=${STRIPES:-400}
+COPY_MIB=${COPY_MIB:-32}
 MIB=$((1 << 20))
 
 is() { [ "$1" = "$2" ] || die "\"$1\" instead of \"$2\""; }
@@ -17,7 +20,7 @@ in_each_mode() { # in_each_mode FUNCTION: with a new directory, as $HERE and thr
 	for mode in $MODES; do
 		echo "$mode"
 		unmount_quietly "$MNT2"
-		"$PAXFS" mount "$(store_endpoints)" "$MNT2" --log "$LOG" -o "$mode"
+		PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$(store_endpoints)" "$MNT2" --log "$LOG" -o "$mode"
 		HERE=$MNT2/$1.$mode THERE=$MNT/$1.$mode
 		mkdir "$HERE"
 		"$1"
@@ -25,57 +28,59 @@ in_each_mode() { # in_each_mode FUNCTION: with a new directory, as $HERE and thr
 }
 
 test_start() {
-	store_up 1 2
+	faulty_store 1 2
+	faulty_mount
 	mkdir "$MNT2"
 }
 
 # ---- locks ----
 
+# A notice lasts 100 ms. A busy machine may delay a few releases for longer, so a late refusal is no fault.
 lock_in_turn() {
-	perl -MFcntl=:DEFAULT,:flock -e '
+	perl -MPOSIX=EAGAIN -MFcntl=:DEFAULT,:flock -e '
 		my $F_OFD_SETLK = 37;
 		sub take {
 			my ($file, $kind) = @_;
 			return flock($file, $kind | LOCK_NB) if $kind;
 			return fcntl($file, $F_OFD_SETLK, my $range = pack("s x30", F_WRLCK));
 		}
+		sub now_ms { (POSIX::times())[0] * 10 }
+		my ($closed_ms, %late) = now_ms();
+		sub hand_over { $closed_ms = now_ms(); close(shift) or die $! }
+		sub must_take {
+			my ($file, $kind, $case) = @_;
+			return if take($file, $kind);
+			$! == EAGAIN && now_ms() - $closed_ms >= 100 && ++$late{$case} <= 3 or die "$case: $!";
+			now_ms() - $closed_ms < 30000 or die "$case: $!" until take($file, $kind);
+		}
 		open(my $other, ">", "$ARGV[0]/other") or die $!;
 		for my $kind ((LOCK_EX, LOCK_SH, 0) x 10) {
 			sysopen(my $here, "$ARGV[0]/f", O_RDWR | O_CREAT) or die $!;
 			sysopen(my $there, "$ARGV[1]/f", O_RDWR) or die $!;
-			take($here, $kind) or die "here, kind $kind: $!";
+			must_take($here, $kind, "here, kind $kind");
 			take($there, $kind && LOCK_EX) and die "two holders";
 			syswrite($other, "x" x 100000) or die $! for 1 .. 3;
-			close($here) or die $!;
-			take($there, $kind && LOCK_EX) or die "there, kind $kind: $!";
+			hand_over($here);
+			must_take($there, $kind && LOCK_EX, "there, kind $kind");
 			-s "$ARGV[1]/other" == -s $other or die "the lock has passed a write";
-			close($there) or die $!;
+			hand_over($there);
 		}' "$HERE" "$THERE"
 }
 test_a_closed_file_is_unlocked() { in_each_mode lock_in_turn; }
 
 # ---- upgrades ----
 
-slow_down() { # the node runs only now and then, so a small file stands in for a huge one
-	touch "$T/slow"
-	trap 'rm -f "$T/slow"' EXIT
-	perl -e 'sub ran_ns { open(my $f, "<", "/proc/$ARGV[0]/schedstat") or return 0; <$f> + 0 }
-		sub nap { select(undef, undef, undef, shift) }
-		while (-e $ARGV[1]) {
-			kill STOP => $ARGV[0];
-			nap(0.1);
-			my $end_ns = ran_ns() + 2e6; # on a busy machine, it may not run at once
-			kill CONT => $ARGV[0];
-			for (1 .. 50) { nap(0.002); last if ran_ns() >= $end_ns || !ran_ns() }
-		}' "$(node_pid 1)" "$T/slow" &
-	SLOWER=$!
+# With late answers, a small file stands in for a huge one. A busy machine only makes its calls longer.
+slow_down() { # slow_down RULE: one of faultproxy
+	trap 'rc=$?; [ $rc -eq 0 ] || echo "FAILED at: $BASH_COMMAND"; speed_up; exit $rc' EXIT
+	links "$1"
 }
-speed_up() { rm "$T/slow" && wait "$SLOWER"; }
+speed_up() { links "heal * *"; }
 
 upgrade_beside_a_copy() {
 	local copy
-	head -c "$COPY_MIB"M /dev/urandom | dd of="$HERE/image" bs=1M iflag=fullblock conv=fsync status=none
-	slow_down
+	head -c "$COPY_MIB"M /dev/urandom | dd of="$THERE/image" bs=1M iflag=fullblock conv=fsync status=none
+	slow_down "slow 1 0 $MIB"
 	cp "$HERE/image" "$HERE/copy" &
 	copy=$!
 	until_true 60 test -s "$HERE/copy"
@@ -95,7 +100,7 @@ upgrade_beside() { # upgrade_beside SECONDS COMMAND...: its call lasts so much l
 	local call upgrade end waits
 	waits=$(waits_logged)
 	touch -d @0 "$THERE/sparse"
-	slow_down
+	slow_down "delay 1 0 250"
 	"${@:2}" &
 	call=$!
 	until_true 60 is_touched

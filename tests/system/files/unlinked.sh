@@ -121,6 +121,7 @@ test_the_holder_is_killed() {
 	kill "$holder" 2>/dev/null || true
 	umount -l "$MNT2"
 }
+all_reaped() { [ "$(mount_figure "$MNT" deleted_files)" -eq 0 ]; } # fsck is too slow for a timed loop
 test_many_mounts_hurry_near_a_quota() {
 	local i began
 	store
@@ -132,9 +133,10 @@ test_many_mounts_hurry_near_a_quota() {
 	began=$SECONDS
 	for i in {1..7}; do
 		rm "$MNT/v/$i"
-		until_true 20 only_held 0
+		until_true 20 all_reaped
 	done
 	[ $((SECONDS - began)) -lt 28 ] # lazy cursors would take 30 s or more
+	only_held 0
 }
 test_the_store_is_whole() {
 	store

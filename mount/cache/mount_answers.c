@@ -132,8 +132,8 @@ static void judge(struct mount *mt, struct mount_answer *a, const struct mount_s
 	bool left = s->state == SIGHT_LEFT;
 
 	CHECK(a->stage != ANSWER_ASKED && a->first.thread == s->thread);
-	if (s->state == SIGHT_HIDDEN && a->use != USE_NAME) {
-		set_use(a, USE_ATTRS, NULL);
+	if (s->state == SIGHT_HIDDEN) {
+		set_use(a, a->pages ? USE_ATTRS : a->use, NULL);
 		a->due_ns = a->due_ns ? a->due_ns : mt->kernel->now_ns() + MOUNT_UNSEEN_NS;
 		left = mt->kernel->now_ns() >= a->due_ns;
 	} else if (s->state == SIGHT_RUNNABLE && a->stage == ANSWER_SENT) {

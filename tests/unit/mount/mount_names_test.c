@@ -20,7 +20,7 @@ static struct {
 static struct world {
 	fs_ino found;	  /* under any name */
 	uint64_t version; /* of all directories */
-	bool unstable, silent;
+	bool unstable, silent, hidden;
 	uint64_t starved_ns; /* no thread runs before this time */
 	unsigned lookups;
 	fs_ino expired;
@@ -46,6 +46,8 @@ static bool shows(pid_t thread)
 static size_t look(UNUSED struct mount *m, struct mount_sight *s, UNUSED size_t n, UNUSED uint64_t ns)
 {
 	s->state = fe.now_ns >= world.starved_ns ? SIGHT_ASLEEP : SIGHT_RUNNABLE;
+	if (world.hidden)
+		s->state = SIGHT_HIDDEN;
 	return 1;
 }
 
@@ -225,6 +227,15 @@ STORY(the_timeout_begins_when_the_caller_runs)
 	CHECK_INT_EQ(getattr_ms(MOVER, PARENT), 5000 + KEPT_MS);
 }
 
+/* As with hidepid, after the exec of a set-user-id program. */
+STORY(a_caller_that_turns_hidden_holds_its_name_for_a_second)
+{
+	CHECK_TRUE(kept(WALKER, PARENT, "a"));
+	world.hidden = true;
+	change_elsewhere();
+	CHECK_INT_EQ(getattr_ms(MOVER, PARENT), 1001 + KEPT_MS);
+}
+
 STORY(a_silent_child_does_not_hold_its_parent)
 {
 	CHECK_TRUE(kept(WALKER, PARENT, "a"));
@@ -331,6 +342,7 @@ static const struct check_test tests[] = {
 	TEST(the_table_is_bounded_and_empties),
 	TEST(only_a_wrong_name_holds_the_answer),
 	TEST(the_timeout_begins_when_the_caller_runs),
+	TEST(a_caller_that_turns_hidden_holds_its_name_for_a_second),
 	TEST(a_silent_child_does_not_hold_its_parent),
 	TEST(a_name_that_is_right_again_frees_the_answer),
 	TEST(an_old_root_waits_for_all_its_names),

@@ -74,6 +74,9 @@ static void doubt(struct mount *mt, fs_ino ino)
 {
 	struct mount_told *told = &mt->attrs.told[ino % MOUNT_TOLD];
 
+	if (told->stage == TOLD_OFFERED && told->thread &&
+	    !mount__answer_find(mt, told->thread, told->serial))
+		told->stage = TOLD_TAKEN;
 	if (told->stage == TOLD_SETTLED || told->stage == TOLD_OFFERED)
 		*told = (struct mount_told){.hash = told->hash, .serial = told->serial};
 }
@@ -319,6 +322,13 @@ static uint64_t exact_timeout_ns(struct mount *mt, const struct fs_attr *a)
 	return MOUNT_KEPT_NS;
 }
 
+/* A RUNNING timeout gets its notice before the attributes change or their lease ends. */
+static bool notice_can_wait(struct mount *mt, const struct mount_timed *t, const struct fs_attr *a)
+{
+	return memcmp(&t->attr, a, sizeof(*a)) == 0 &&
+	       (t->end_ns == RUNNING || fs_attr_is_stable(mt->fs, a));
+}
+
 uint64_t mount__attrs_timeout_ns(struct mount *mt, const struct fs_attr *a)
 {
 	struct mount_timed *t;
@@ -327,10 +337,9 @@ uint64_t mount__attrs_timeout_ns(struct mount *mt, const struct fs_attr *a)
 	if (mt->cfg->options->attr_timeout_ns && fs_seems_sparse(mt->fs, a->ino))
 		return 0; /* only the answer to stat(2) has counted the blocks */
 	timeout_ns = exact_timeout_ns(mt, a);
-	/* Even without a timeout, an answer revives the time of an earlier one for a moment. If it
-	 * repeats stable attributes, its notice can wait for their change. */
+	/* Even without a timeout, an answer revives the time of an earlier one for a moment. */
 	t = timeout_ns == 0 && only_asks() ? find_unended(mt, a->ino) : NULL;
-	if (t && memcmp(&t->attr, a, sizeof(*a)) == 0 && fs_attr_is_stable(mt->fs, a))
+	if (t && notice_can_wait(mt, t, a))
 		t->answered = true;
 	else if (t)
 		(void)notify(mt, a->ino);

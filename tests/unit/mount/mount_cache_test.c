@@ -65,10 +65,11 @@ static struct model {
 	struct mount_pages growing;
 	struct handover_head head;
 	const char *violation;
+	bool no_renewals; /* of leases */
 	bool done;
 } m;
 static struct {
-	uint64_t requests, looks, kept_attrs, kept_names, ignored, size_waits, size_limits;
+	uint64_t requests, looks, notices, kept_attrs, kept_names, ignored, size_waits, size_limits;
 } seen;
 
 static uint64_t below(uint64_t limit)
@@ -136,6 +137,7 @@ static void take(const struct fs_attr *a, uint64_t timeout_ns, uint64_t version)
 
 static int notify(UNUSED struct mount *mount, uint64_t id)
 {
+	seen.notices++;
 	if (!m.inodes[id].exists)
 		return -ENOENT;
 	m.inodes[id].version = ++m.version;
@@ -214,7 +216,7 @@ static struct fs_attr attr_of(fs_ino ino)
 {
 	struct inode *i = &m.inodes[ino];
 
-	if (!i->changing && (!m.stall_odds || below(4) > 0))
+	if (!i->changing && !m.no_renewals && (!m.stall_odds || below(4) > 0))
 		i->lease_ns = fe.now_ns + LEASE_NS;
 	return (struct fs_attr){.ino = ino,
 				.mode = ino == PLAIN ? S_IFREG : S_IFDIR,
@@ -606,7 +608,7 @@ static void stalled_callers_make_nothing_stale(void)
 
 static void stat_each_ms(struct caller *c, unsigned count)
 {
-	seen.requests = seen.looks = 0;
+	seen.requests = seen.looks = seen.notices = 0;
 	for (unsigned i = 0; i < count && fiber_sleep(NS_PER_MS) == 0; i++)
 		call_fstat(c, walk(c, 'f'), false);
 }
@@ -628,6 +630,39 @@ static void a_warm_stat_takes_one_request_and_no_look(void)
 {
 	for (uint64_t kind = 0; kind < 3; kind++)
 		play(stat_after_a_change, kind);
+}
+
+static void open_after_a_change(void)
+{
+	struct caller *c = &m.callers[0];
+
+	call_chmod(c, walk(c, 'f'));
+	for (unsigned i = 0; i < 3 && fiber_sleep(NS_PER_S) == 0; i++) {
+		seen.requests = 0;
+		call_fstat(c, look_up(c, 'f'), false);
+		call_open(c);
+	}
+	demand(seen.requests == 2, "a warm open needs a GETATTR");
+}
+
+static void a_warm_open_takes_two_requests(void)
+{
+	play(open_after_a_change, 0);
+}
+
+static void stat_under_a_short_lease(void)
+{
+	stat_each_ms(&m.callers[0], 500);
+	mount__attrs_expire_all(&mt);
+	m.inodes[ROOT].lease_ns = m.inodes[PLAIN].lease_ns = fe.now_ns + FS_STABLE_NS + TICK_NS;
+	m.no_renewals = true;
+	stat_each_ms(&m.callers[0], 80);
+	demand(seen.requests > 160 && seen.notices == 0, "each answer has its own notice");
+}
+
+static void a_late_renewal_costs_no_notices(void)
+{
+	play(stat_under_a_short_lease, 0);
 }
 
 static void stat_beside(fiber_fn *other)
@@ -698,6 +733,8 @@ static void the_record_forgets_threads_that_are_gone(void)
 static const struct check_test tests[] = {
 	TEST(stalled_callers_make_nothing_stale),
 	TEST(a_warm_stat_takes_one_request_and_no_look),
+	TEST(a_warm_open_takes_two_requests),
+	TEST(a_late_renewal_costs_no_notices),
 	TEST(a_late_chmod_displaces_no_kept_attributes),
 	TEST(ignored_answers_prove_nothing),
 	TEST(the_record_forgets_threads_that_are_gone),

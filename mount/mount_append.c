@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/u64.h"
+#include "mount/mount_status.h"
 
 #define WARN_EVERY_S 600u
 
@@ -47,7 +48,7 @@ static int find_call(struct mount_pages *p, const struct mount_part *w, struct m
 	bool may_be_later_part = follows(p, w) && p->append.last.may_continue;
 	int err;
 
-	if (w->thread == 0)
+	if (w->thread == 0 || !mount__may_trace())
 		return ERR_NOT_FOUND;
 	if (caller_waits(p, w))
 		return mount__write_call_peek(p->mount, w, call);

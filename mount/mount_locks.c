@@ -20,6 +20,7 @@
 #include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_takeover.h"
+#include "mount/mount_status.h"
 #include "mount/views/mount_views.h"
 
 #define WHOLE_FILE_END ((uint64_t)INT64_MAX) /* what the kernel calls the end: OFFSET_MAX */
@@ -188,7 +189,7 @@ static bool read_fcntl(fuse_req_t req, unsigned long *fd, unsigned long *command
 	FILE *f;
 
 	snprintf(path, sizeof(path), "/proc/%d/syscall", (int)mount__caller_pid(req));
-	f = fopen(path, "re");
+	f = mount__may_trace() ? fopen(path, "re") : NULL;
 	if (!f)
 		return false;
 	yes = fscanf(f, "%ld %lx %lx", &number, fd, command) == 3 && number == SYS_fcntl;

@@ -1,9 +1,11 @@
 #include "mount/mount_status.h"
 
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #define PIECE_SIZE 4096u
@@ -59,4 +61,29 @@ void mount__status_groups(const char *status, struct buf *out)
 		buf_add(out, &gid, sizeof(gid));
 	}
 	buf_must(out);
+}
+
+static bool yama_allows_tracing(void)
+{
+	struct __user_cap_header_struct self = {.version = _LINUX_CAPABILITY_VERSION_3};
+	struct __user_cap_data_struct sets[_LINUX_CAPABILITY_U32S_3] = {0};
+	int fd = open("/proc/sys/kernel/yama/ptrace_scope", O_RDONLY | O_CLOEXEC);
+	char scope = '0';
+
+	if (fd < 0)
+		return true;
+	(void)!read(fd, &scope, 1);
+	close(fd);
+	return scope == '0' || (scope != '3' && syscall(SYS_capget, &self, sets) == 0 &&
+				sets[0].effective & 1u << CAP_SYS_PTRACE);
+}
+
+bool mount__may_trace(void)
+{
+	static _Thread_local bool is_known, may_trace;
+
+	if (!is_known)
+		may_trace = yama_allows_tracing();
+	is_known = true;
+	return may_trace;
 }

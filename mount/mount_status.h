@@ -14,5 +14,8 @@ const char *mount__proc_read(pid_t thread, const char *file, struct buf *out); /
 uint32_t mount__status_id(const char *status, const char *field);
 /* Appends the supplementary groups to @out, each as a uint32_t. */
 void mount__status_groups(const char *status, struct buf *out);
+/* False: Yama refuses this process /proc/TID/syscall, so do not try. It logs each refusal with the
+ * thread's command line, for which the reader waits on that thread's mmap_lock. */
+bool mount__may_trace(void);
 
 #endif

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "mount/cache/mount_pages.h"
+#include "mount/mount_status.h"
 
 #define PAUSE_NS     50000  /* between two looks at a thread */
 #define BLOCKED_NS   (2 * NS_PER_MS) /* between two checks whether a look blocks */
@@ -136,6 +137,8 @@ static bool is_in_lseek(struct mount *mt, pid_t thread)
 {
 	char text[16] = "";
 
+	if (!mount__may_trace())
+		return false;
 	for (unsigned i = 1; pread(files_of(mt, thread)->call_fd, text, sizeof(text) - 1, 0) > 0;
 	     i++)
 		if (i == CALL_LOOKS || strncmp(text, "running", 7) != 0 ||

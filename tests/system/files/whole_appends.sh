@@ -69,4 +69,27 @@ test_only_unseen_calls_get_warnings() {
 		until_true 30 grep -q 'warn.*If it uses RWF_APPEND' "$T/data/b-$mode.log"
 	done
 }
+# shellcheck disable=SC2016 # the inner shell expands them
+looks_under_yama() { # looks_under_yama SCOPE CAPABILITY: prints the mount's reads of system calls
+	mkdir -p "$T/yama"
+	PAXFS_KEY_FILE=$(mount_key) unshare -m --propagation private bash -ec '
+		umount -acil -t fuse.paxfs
+		mkdir -p "$3.sys/yama"
+		echo "$1" >"$3.sys/yama/ptrace_scope"
+		mount --bind "$3.sys" /proc/sys/kernel
+		strace -Dfy -o "$3.calls" -e trace=read,pread64 \
+			setpriv --inh-caps -all --bounding-set "$2" "$4" mount "$5" "$3"
+		trap "umount $3" EXIT
+		exec 5>>"$3/traced"
+		seq 200 >&5
+		cat "$3/traced" >/dev/null
+		exec 5>&-' - "$1" "$2" "$T/yama" "$PAXFS" "$(store_endpoints)" 2>&1 | cat >&2 # until strace ends
+	grep -c '/syscall>' "$T/yama.calls" || true
+}
+test_yama_is_not_provoked() {
+	[ "$(looks_under_yama 0 -sys_ptrace)" -gt 0 ]
+	[ "$(looks_under_yama 1 +sys_ptrace)" -gt 0 ]
+	[ "$(looks_under_yama 1 -sys_ptrace)" = 0 ]
+	[ "$(looks_under_yama 3 +sys_ptrace)" = 0 ]
+}
 run_tests

@@ -165,6 +165,12 @@ static int widen(struct mount_pages *p, struct mount_transfer *t)
 	return mount__transfer_begin(p, t);
 }
 
+/* A call that has ended early still has the turn. A loop of such calls would never give it up. */
+static int end_earlier_call(struct fs_file *f)
+{
+	return fs_write_how(f, 0, (struct slice){0}, &(struct fs_write_how){.append = true}, NULL);
+}
+
 /* The condition on the end only serves the warning. Parallel parts of AIO would fail it. */
 static void choose_unseen(const struct mount_pages *p, const struct mount_part *w,
 			  struct fs_write_how *how, bool missed_end)
@@ -195,6 +201,7 @@ int mount__append_store(struct mount_pages *p, struct mount_transfer *t, struct 
 			const struct mount_part *w, struct fs_write_how *how, uint64_t *end)
 {
 	bool looks = needs_look(p, w, how), is_known = false;
+	uint64_t call_end = p->append.call_end;
 	int err = 0;
 
 	CHECK(t->writes && p->writes > 0); /* a look may sleep, so the order must be fixed */
@@ -211,6 +218,8 @@ int mount__append_store(struct mount_pages *p, struct mount_transfer *t, struct 
 			break;
 		CHECK(how->append ? !how->if_at_end : !how->continues);
 		err = how->append ? widen(p, t) : 0;
+		if (!err && how->continues && p->append.call_end != call_end)
+			err = end_earlier_call(f);
 		if (!err)
 			err = fs_write_how(f, w->range.from, slice_of(w->bytes, length_of(w)), how, end);
 		if (err != ERR_CONDITION || !how->if_at_end)

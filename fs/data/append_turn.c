@@ -137,3 +137,17 @@ uint64_t fs__turn_keep(struct fs_op *op, struct fs_node *n)
 	n->kept_turn = turn;
 	return turn;
 }
+
+int fs__turn_end(struct fs *fs, const struct fs_node *n)
+{
+	struct fs_op op;
+	int err;
+
+	if (!fs__is_turn(n->kept_turn) || n->seen.atime_set != n->kept_turn)
+		return 0;
+	fs__op_begin(&op, fs);
+	(void)fs__turn_add(&op, n);
+	err = fs__op_exec(&op);
+	fs__op_end(&op);
+	return err == ERR_CONDITION || fs__err_transient(err) ? 0 : err;
+}

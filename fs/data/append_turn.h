@@ -31,6 +31,8 @@ int fs__turn_await(struct fs_op *op, struct fs_node *n, struct fs_appender *a);
 uint64_t fs__turn_add(struct fs_op *op, const struct fs_node *n);
 /* After fs__turn_add: the try leaves a new turn, which is returned, for this mount's next append. */
 uint64_t fs__turn_keep(struct fs_op *op, struct fs_node *n);
+/* Ends the turn of fs__turn_keep, if n->seen still has it. Errors are those of a transaction. */
+int fs__turn_end(struct fs *fs, const struct fs_node *n);
 /* After a try whose condition has failed. */
 void fs__turn_lost(struct fs *fs, const struct fs_node *n, struct fs_appender *a);
 

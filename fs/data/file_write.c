@@ -328,6 +328,12 @@ static int write_range(struct fs_file *f, uint64_t epoch, uint64_t offset, struc
 		if (err)
 			return err;
 	}
+	if (data.len == 0 && how->append) { /* the last part of a call that has ended early */
+		int err = fs__turn_end(f->fs, f->node);
+
+		if (err)
+			return err;
+	}
 	while (data.len > 0) {
 		size_t n = data.len < WRITE_SIZE_MAX ? data.len : WRITE_SIZE_MAX;
 		uint64_t from = at;

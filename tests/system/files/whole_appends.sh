@@ -40,6 +40,7 @@ test_other_writes_in_a_transaction() {
 test_vectors() { play vectors; }
 test_large_writes() { play large; }
 test_a_busy_mount_lets_others_in() { play fairness; }
+test_a_loop_of_short_calls_lets_others_in() { play short_calls; }
 test_aio_keeps_its_order() { play aio_order; }
 test_aio_takes_no_later_flag() { play aio_then_flag; }
 test_exec_waits_for_aio() {

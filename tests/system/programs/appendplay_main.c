@@ -46,6 +46,7 @@ static pthread_barrier_t gate;
 static aio_context_t context;
 static atomic_int floods;
 static atomic_bool stops;
+static bool floods_short;
 
 static void must(bool holds, int line, const char *fact)
 {
@@ -203,11 +204,24 @@ static void large(void)
 	race();
 }
 
+/* The buffers of the first request are good, and the next one is not. */
+static void append_short(void)
+{
+	struct iovec vector[BUFFERS];
+
+	for (int i = 0; i < BUFFERS; i++)
+		vector[i] = (struct iovec){i < MIB / PAGE ? memory[1] : NULL, 1};
+	MUST(writev(logs[1], vector, BUFFERS) == MIB / PAGE);
+}
+
 static void *flood(void *unused)
 {
 	for (; !stops; floods++) {
 		MUST(floods < FLOODS_MAX);
-		append(1, 0);
+		if (floods_short)
+			append_short();
+		else
+			append(1, 0);
 	}
 	return unused;
 }
@@ -230,6 +244,12 @@ static void fairness(void)
 	}
 	stops = true;
 	MUST(pthread_join(other, NULL) == 0);
+}
+
+static void short_calls(void)
+{
+	floods_short = true;
+	fairness();
 }
 
 /* ---- AIO ---- */
@@ -335,6 +355,7 @@ int main(int argc, char **argv)
 		     {"vectors", vectors},
 		     {"large", large},
 		     {"fairness", fairness},
+		     {"short_calls", short_calls},
 		     {"aio_order", aio_order},
 		     {"aio_exec", aio_exec},
 		     {"aio_then_flag", aio_then_flag},

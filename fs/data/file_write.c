@@ -117,7 +117,7 @@ struct effect {
 	uint64_t end;
 	uint64_t turn; /* that it ends; 0: none */
 	uint64_t kept; /* the turn that it leaves; 0: none */
-	bool kills, gap;
+	bool kills, gap, keeps_capability;
 	uint16_t perm; /* then */
 };
 
@@ -155,7 +155,7 @@ static void written(struct fs *fs, struct fs_node *n, const struct effect *x, ui
 		rec.atime_set = x->kept;
 	rec.holes = rec.holes || x->gap;
 	rec.data_version += n->looks == x->looks;
-	if (rec.xattrs == x->xattrs)
+	if (!x->keeps_capability && rec.xattrs == x->xattrs)
 		rec.xattrs &= (uint8_t)~FS_HAS_CAPABILITY;
 	(void)fs__touched(&rec.mtime_ns, stamp);
 	(void)fs__touched(&rec.ctime_ns, stamp);
@@ -217,7 +217,9 @@ static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 		add_extents(op, data_id, offset, data, how);
 	else
 		fs__add_blocks(op, data_id, offset, data);
-	fs__add_capability_kill(op, n->ino, &n->seen);
+	x.keeps_capability = how->within; /* the store to the page may have come before setcap */
+	if (!x.keeps_capability)
+		fs__add_capability_kill(op, n->ino, &n->seen);
 	x.kills = fs__add_setid_kill(op, n->ino, &n->seen, how->writer, &x.perm);
 	x.gap |= add_gap(op, n, offset, how->append);
 	if (how->append && !how->within)

@@ -137,6 +137,18 @@ static void grant(struct fsx_mount *m, fs_ino ino)
 	CHECK_TRUE(has_capability(m, ino));
 }
 
+FSC_CASE(a_write_back_keeps_capabilities)
+{
+	fs_ino f = fsc_file(m, ROOT, "f", "text");
+	struct fs_file *w = fsc_open(m, f, FS_O_WRITE);
+
+	grant(m, f);
+	CHECK_OK(fs_write_how(w, 0, slice_str("n"), &(struct fs_write_how){.within = true}, NULL));
+	CHECK_FALSE(fs_capability_known_absent(m->fs, f));
+	CHECK_TRUE(has_capability(m, f));
+	fs_file_close(w);
+}
+
 FSC_CASE(a_write_takes_capabilities)
 {
 	struct fsx_mount *n = fsx_mount(m->x);
@@ -323,6 +335,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(create_and_replace),
 	CHECK_TEST(limits),
 	CHECK_TEST(name_spaces),
+	CHECK_TEST(a_write_back_keeps_capabilities),
 	CHECK_TEST(a_write_takes_capabilities),
 	CHECK_TEST(so_do_truncation_and_another_owner),
 	CHECK_TEST(known_from_memory_only_while_written),

@@ -3,6 +3,8 @@
  * mount cannot excuse itself. Each rule names its page in docs/. */
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
+#include <string.h>
 #include <sys/file.h>
 #include <sys/mman.h>
 #include <sys/uio.h>
@@ -36,6 +38,23 @@ static bool fit_into(struct call *c, off_t size)
 	return true;
 }
 
+static bool is_removed_below(const struct pair *p, int side, int slot, ino_t ancestor)
+{
+	const struct slot *slots = p->disk.slots[side];
+	char path[PATH_MAX] = ".", *end = path + 1;
+	struct stat st;
+
+	if (fstat(slots[slot].fd, &st) != 0 || st.st_nlink > 0)
+		return false;
+	while (st.st_ino != ancestor) {
+		MUST(end + sizeof("/..") <= path + sizeof(path));
+		end = stpcpy(end, "/..");
+		if (st.st_ino == slots[TOP].ino || fstatat(slots[slot].fd, path, &st, 0) != 0)
+			return false;
+	}
+	return true;
+}
+
 bool rules_allow(const struct pair *p, struct call *c)
 {
 	const struct slot *slots = p->disk.slots[c->side];
@@ -62,6 +81,8 @@ bool rules_allow(const struct pair *p, struct call *c)
 		return c->from.slot != TOP;
 	case PARENT:
 		return from.st_ino != slots[TOP].ino;
+	case RENAME: /* fs-semantics.md: the kernel may not know of the removal. */
+		return !is_removed_below(p, c->side, c->to.slot, from.st_ino);
 	case COPY:
 		return S_ISREG(to.st_mode);
 	case SENDFILE:

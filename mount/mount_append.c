@@ -13,7 +13,7 @@
 #include "base/u64.h"
 #include "mount/mount_status.h"
 
-#define WARN_EVERY_S 600u
+#define WARN_EVERY_NS (600 * NS_PER_S)
 
 static uint64_t length_of(const struct mount_part *w)
 {
@@ -75,8 +75,10 @@ static int find_end(struct mount_pages *p, const struct mount_part *w, struct mo
 	err = mount__write_call_read(p->mount, w, call);
 	if (err || call->bytes == 0)
 		return err ? err : ERR_NOT_FOUND;
-	if (!follows(p, w) || call->serial != p->append.serial || w->range.from >= p->append.call_end)
+	if (!follows(p, w) || call->serial != p->append.serial || w->range.from >= p->append.call_end) {
 		p->append.call_end = w->range.from + call->bytes;
+		p->append.last.may_continue = false;
+	}
 	p->append.serial = call->serial;
 	*continues = w->range.to < p->append.call_end;
 	return 0;
@@ -131,26 +133,36 @@ static bool needs_look(struct mount_pages *p, const struct mount_part *w, struct
 
 /* ---- warnings about calls that stay unknown ---- */
 
+static bool is_warning_due(const struct mount_pages *p, uint64_t *next_ns)
+{
+	uint64_t now_ns = env_mono_ns(loop_env(p->mount->loop));
+
+	if (now_ns < *next_ns)
+		return false;
+	*next_ns = now_ns + WARN_EVERY_NS;
+	return true;
+}
+
 static void warn_of_hidden_append(const struct mount_pages *p)
 {
-	static struct logger_limit limit;
+	static _Thread_local uint64_t next_ns;
 
-	logger_write_limited(&limit, WARN_EVERY_S, LOG_WARN_,
-			     "a program writes at the old end of inode %" PRIu64
-			     ", whose size another mount has changed, and /proc does not show its "
-			     "call. If it uses RWF_APPEND, it overwrites data: use O_APPEND",
-			     fs_ino_shown(p->ino));
+	if (is_warning_due(p, &next_ns))
+		log_warn("a program writes at the old end of inode %" PRIu64
+			 ", whose size another mount has changed, and /proc does not show its "
+			 "call. If it uses RWF_APPEND, it overwrites data: use O_APPEND",
+			 fs_ino_shown(p->ino));
 }
 
 static void warn_of_split_append(const struct mount_pages *p)
 {
-	static struct logger_limit limit;
+	static _Thread_local uint64_t next_ns;
 
-	logger_write_limited(&limit, WARN_EVERY_S, LOG_WARN_,
-			     "another mount has changed the size of inode %" PRIu64
-			     " between two appends that may be parts of one call. Keep appends "
-			     "within 64 buffers and 500 KiB, or lock the file",
-			     fs_ino_shown(p->ino));
+	if (is_warning_due(p, &next_ns))
+		log_warn("another mount has changed the size of inode %" PRIu64
+			 " between two appends that may be parts of one call. Keep appends "
+			 "within 64 buffers and 500 KiB, or lock the file",
+			 fs_ino_shown(p->ino));
 }
 
 /* ---- storing ---- */

@@ -65,9 +65,11 @@ test_only_unseen_calls_get_warnings() {
 	local mode
 	[ "$(cat "$T"/data/[ab]-*.log | grep -ci 'warn.*append')" = 0 ]
 	play aio_unseen
+	play aio_unseen
 	for mode in "${MODES[@]}"; do
 		until_true 30 grep -q 'warn.*may be parts of one call' "$T/data/b-$mode.log"
 		until_true 30 grep -q 'warn.*If it uses RWF_APPEND' "$T/data/b-$mode.log"
+		[ "$(grep -ci 'warn.*append' "$T/data/b-$mode.log")" = 2 ]
 	done
 }
 # shellcheck disable=SC2016 # the inner shell expands them

@@ -14,6 +14,7 @@
 #include "mount/mount_status.h"
 
 #define WARN_EVERY_NS (600 * NS_PER_S)
+#define PEAK_APPENDS  64u /* after so many, no write from before a truncation is under way */
 
 static uint64_t length_of(const struct mount_part *w)
 {
@@ -200,6 +201,9 @@ static void note_stored(struct mount_pages *p, const struct mount_part *w,
 	if (how->append && follows(p, w) && p->append.last.may_continue &&
 	    end - length_of(w) != p->append.last.stored_to)
 		warn_of_split_append(p);
+	if (is_known && how->append && w->range.from == p->inode->size_max && p->writes == 1 &&
+	    ++p->append.at_end == PEAK_APPENDS)
+		p->append.size_peak = 0;
 	p->append.last.thread = w->thread;
 	p->append.last.to = w->range.to;
 	p->append.last.stored_to = end;

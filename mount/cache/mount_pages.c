@@ -123,6 +123,8 @@ void mount__pages_may_shrink(struct mount_inode *e, uint64_t size)
 	e->append_min = u64_min(e->append_min, size);
 	if (e->pages)
 		e->pages->append.size_peak = u64_max(e->pages->append.size_peak, e->size_max);
+	if (e->pages && size < e->size_max)
+		e->pages->append.at_end = 0;
 }
 
 bool mount__pages_have_mode(const struct mount_inode *e, const struct fs_attr *a)

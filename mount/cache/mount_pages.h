@@ -88,6 +88,7 @@ struct mount_pages {
 
 	struct { /* mount_append.c */
 		uint64_t size_peak;	   /* the largest `size_max` that has been lowered */
+		unsigned at_end;	   /* lone appends at `size_max` since it was lowered */
 		bool has_seen_flag;	   /* RWF_APPEND or RWF_NOAPPEND */
 		pid_t unseen_thread;	   /* the last one that was in no write call, as after AIO */
 		uint64_t serial, call_end; /* of the last split append */

@@ -18,6 +18,10 @@ play() { # play CASE: of appendplay, in each mode
 		"$PROG/appendplay" "$1" "$dir" "$T/side-b-$mode/${dir##*/}"
 	done
 }
+reads_on_threads() {
+	grep -lx kernel-calls "/proc/$1"/task/*/comm | sed 's/comm$/io/' | xargs -r cat |
+		awk '/^syscr/ { sum += $2 } END { print sum + 0 }' || true
+}
 has_state() { grep -q "^State:.$2" "/proc/$1/status"; }
 sleeps_in_exec() { has_state "$1" D && ! grep -q appendplay "/proc/$1/cmdline"; }
 
@@ -32,6 +36,20 @@ test_start() {
 }
 test_flags() { play flags; }
 test_flags_after_a_truncation() { play rotation; }
+test_a_rotated_log_gets_cheap_looks_again() {
+	local server before
+	server=$(server_of "$(mount_pid)")
+	exec 5>>"$MNT/rotated"
+	truncate -s 1M "$MNT/rotated"
+	truncate -s 0 "$MNT/rotated"
+	before=$(reads_on_threads "$server")
+	dd if=/dev/zero bs=256 count=100 >&5
+	[ "$(reads_on_threads "$server")" -gt $((before + 100)) ]
+	before=$(reads_on_threads "$server")
+	dd if=/dev/zero bs=256 count=100 >&5
+	[ "$(reads_on_threads "$server")" -lt $((before + 100)) ]
+	exec 5>&-
+}
 test_flags_after_many_plain_writes() { play series; }
 test_other_writes_stay_in_place() { play no_appends; }
 test_other_writes_in_a_transaction() {
@@ -76,7 +94,7 @@ test_only_unseen_calls_get_warnings() {
 looks_under_yama() { # looks_under_yama SCOPE CAPABILITY: prints the mount's reads of system calls
 	mkdir -p "$T/yama"
 	PAXFS_KEY_FILE=$(mount_key) unshare -m --propagation private bash -ec '
-		umount -acil -t fuse.paxfs
+		umount -acil -t fuse.paxfs || true # these copies would keep other mounts alive
 		mkdir -p "$3.sys/yama"
 		echo "$1" >"$3.sys/yama/ptrace_scope"
 		mount --bind "$3.sys" /proc/sys/kernel

@@ -378,7 +378,7 @@ test_deleted_files_count_until_they_are_freed() {
 	seq 300 | split -l 1 - "$H/a/"
 	exec 7<"$H/a/aa"
 	rm -r "$H/a"
-	until_true 60 figure_is deleted_files -eq 1
+	until_true 60 figure_is deleted_files -eq 2 # the kernel keeps the directory of an open file
 	[ "$(cat <&7)" = 1 ]
 	exec 7<&-
 	until_true 60 figure_is deleted_files -eq 0

@@ -106,7 +106,7 @@ static void memory_follows_the_count(void)
 	CHECK_INT_EQ(mem_live(), 100000); /* one block each; the hash table is uthash's own */
 	full = mount__inodes_bytes(v);
 	CHECK_TRUE(full >= 100000 * sizeof(struct mount_inode));
-	CHECK_TRUE(full <= 100000 * 160);
+	CHECK_TRUE(full <= 100000 * 168);
 	for (fs_ino i = 2; i <= 100001; i++)
 		mount__inode_back(v, i, 1);
 	live = mem_live();

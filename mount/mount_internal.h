@@ -108,6 +108,7 @@ struct mount {
 	bool dropped;	   /* changes under claims were lost */
 	bool closing;	   /* it closes the file system */
 	bool several_cpus; /* a caller can run while the loop stays awake */
+	uint64_t awake_end_ns;
 	bool own_proc;	   /* see mount__proc_is_ours */
 	uint64_t device; /* st_dev, once mounted */
 	pid_t watchdog;	 /* not positive: none */

@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "mount/dentries/mount_dentries.h"
 #include "mount/handover/mount_pause.h"
 #include "mount/handover/mount_takeover.h"
@@ -21,6 +22,7 @@
 #define LARGE_BYTES (WRITE_SIZE_MAX + 4096u) /* the largest WRITE, with its headers */
 
 #define AWAKE_NS (50 * NS_PER_US) /* after an answer: a system call is a chain of requests */
+#define CHAIN_NS (100 * NS_PER_US) /* of reading such a chain; then other events get their turn */
 
 #define LOAD_LOOK_NS (10 * NS_PER_MS) /* between two looks at the machine's load */
 #define BUSY_LOOKS   4u		      /* in a row; fewer are only a burst */
@@ -168,8 +170,10 @@ static void request_done(struct mount_request *r)
 	TAILQ_REMOVE(&mt->requests, r, link);
 	mem_free(r);
 	mt->request_count--;
-	if (mt->request_count == 0 && may_stay_awake(mt))
+	if (mt->request_count == 0 && may_stay_awake(mt)) {
 		loop_stay_awake(mt->loop, AWAKE_NS);
+		mt->awake_end_ns = env_mono_ns(loop_env(mt->loop)) + AWAKE_NS;
+	}
 	if (mt->request_count == 0)
 		fiber_cond_broadcast(&mt->drained);
 }
@@ -269,21 +273,31 @@ bool mount__slot_receive(struct mount *mt)
 	return true;
 }
 
+/* Reading at once finds a chain's next request sooner than a turn of the loop. */
+static bool expects_request(const struct mount *mt, uint64_t end_ns)
+{
+	return mt->request_count == 0 && !mt->pause.parking &&
+	       env_mono_ns(loop_env(mt->loop)) < u64_min(end_ns, mt->awake_end_ns);
+}
+
 void mount__requests_read(void *mount)
 {
 	struct mount *mt = mount;
+	uint64_t end_ns = env_mono_ns(loop_env(mt->loop)) + CHAIN_NS;
 	int errnum = 0;
 
 	for (unsigned i = 0; i < MOUNT_REQUESTS_PER_POLL && !mt->stopping; i++) {
 		struct mount_request *r = receive(mt, &errnum);
 
+		while (!r && errnum == EAGAIN && expects_request(mt, end_ns))
+			r = receive(mt, &errnum);
 		if (!r)
 			break;
 		if (mount__pause_parks(r))
 			continue;
 		mount__request_start(r);
 		fiber_sched_run(loop_fibers(mt->loop)); /* most answers are in memory */
-		if (mt->request_count == 0)
+		if (mt->request_count == 0 && !expects_request(mt, end_ns))
 			return;
 	}
 	if (errnum == 0 || errnum == EAGAIN || errnum == EINTR || errnum == ENOENT)

@@ -9,6 +9,8 @@
 
 #include "base/logger.h"
 
+#define THREAD_CACHE_BYTES 1024u /* the largest block in glibc's cache */
+
 static atomic_ulong fail_countdown;
 static atomic_bool fail_must, counting;
 static atomic_long live;
@@ -81,9 +83,23 @@ static void *or_die(void *p, size_t size)
 	return p;
 }
 
+/* Before glibc 2.41, calloc bypasses the thread's cache of small blocks. The compiler would turn
+ * malloc and memset back into calloc. */
+static void *alloc_zeroed(size_t size)
+{
+	void *p;
+
+	if (size > THREAD_CACHE_BYTES)
+		return calloc(1, size);
+	p = malloc(size);
+	if (p != NULL)
+		explicit_bzero(p, size);
+	return p;
+}
+
 void *mem_must_alloc(size_t size)
 {
-	return counted(or_die(must_die_now() ? NULL : calloc(1, at_least_one(size)), size));
+	return counted(or_die(must_die_now() ? NULL : alloc_zeroed(at_least_one(size)), size));
 }
 
 void *mem_must_realloc(void *p, size_t size)

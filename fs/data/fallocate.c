@@ -327,7 +327,7 @@ int fs__zero(struct fs_file *f, uint64_t epoch, unsigned mode, uint64_t offset, 
 			  .writer = w};
 	int err = punch(f->fs, epoch, &z);
 
-	if (err || z.changed || mode & FS_FALLOC_PUNCH_HOLE)
+	if (err || z.changed)
 		return err;
 	return extend(f->fs, f->node, epoch, z.size, w);
 }

@@ -139,7 +139,7 @@ static int clear_words(struct fs *fs, const struct csim_handle *h)
 	for (unsigned i = first; i < (punch ? first + 1 : CSIM_WORDS); i++)
 		csim_change(h, i, 0);
 	csim_change(h, CSIM_MTIME, 0);
-	if (punch) /* behind the end, that alone leaves the mtime as it is */
+	if (punch)
 		err = fs_fallocate(h->file, FS_FALLOC_PUNCH_HOLE | FS_FALLOC_KEEP_SIZE,
 				   offsets[first], WORD, NULL);
 	in.size = offsets[first];

@@ -264,16 +264,11 @@ static void judge_seek(const struct fsim_call *c, uint64_t at)
 		wrong(c, "where it is");
 }
 
-/* There was nothing to punch, or to copy. */
+/* There was nothing to copy. */
 static void judge_nothing_done(const struct fsim_call *c)
 {
-	if (c->kind == CALL_FALLOCATE &&
-	    (!(c->flags & FS_FALLOC_PUNCH_HOLE) ||
-	     !ever(c, OBJ_DATA, c->ino, 0, (struct ask){.what = ENDS, .number = c->offset})))
-		wrong(c, "there was something to be done");
-	if (c->kind == CALL_COPY &&
-	    (c->end > 0 ||
-	     !ever(c, OBJ_DATA, c->ino2, 0, (struct ask){.what = ENDS, .number = c->offset2})))
+	if (c->end > 0 ||
+	    !ever(c, OBJ_DATA, c->ino2, 0, (struct ask){.what = ENDS, .number = c->offset2}))
 		wrong(c, "there was something to copy");
 }
 
@@ -337,7 +332,6 @@ static void judge_seen(const struct fsim_call *c)
 	case CALL_SEEK:
 		judge_seek(c, c->end);
 		break;
-	case CALL_FALLOCATE:
 	case CALL_COPY:
 		judge_nothing_done(c);
 		break;

@@ -450,7 +450,7 @@ FSC_CASE(a_hole_is_punched)
 	CHECK_U64_EQ(sectors(m, ino), 3 * B / 512);
 	before = fsc_attr(m, ino);
 	CHECK_OK(fs_fallocate(f, HOLE, 6 * B, 100 * B, NULL)); /* behind the end */
-	CHECK_U64_EQ(fsc_attr(m, ino).data_version, before.data_version);
+	CHECK_U64_EQ(fsc_attr(m, ino).size, before.size);
 	CHECK_OK(fs_fallocate(f, HOLE, 0, UINT32_MAX, NULL));
 	CHECK_U64_EQ(sectors(m, ino), 0);
 	expect_zeros(f, 0, 6 * B);

@@ -251,7 +251,7 @@ static bool nobody(void *ctx, uint32_t gid)
 	return false;
 }
 
-/* A range of holes is changed as any other: times, set-id bits. Behind the end nothing is. */
+/* A range of holes is changed as any other: times, set-id bits. So is one behind the end. */
 FSC_CASE(punching_nothing)
 {
 	static const struct fs_writer writer = {.in_group = nobody};
@@ -265,8 +265,10 @@ FSC_CASE(punching_nothing)
 	m->x->now_ns += NS_PER_S;
 	CHECK_OK(fs_fallocate(f, HOLE, 300 * MIB, MIB, &writer));
 	now = fsc_attr(m, ino);
-	CHECK_TRUE(now.mtime_ns == was.mtime_ns && now.data_version == was.data_version);
-	CHECK_U64_EQ(now.mode & 07777, 04755);
+	CHECK_TRUE(now.mtime_ns > was.mtime_ns && now.size == was.size);
+	CHECK_U64_EQ(now.mode & 07777, 0755);
+	CHECK_OK(fs_setattr(m->fs, ino, FS_SET_MODE, &in, &was));
+	m->x->now_ns += NS_PER_S;
 	CHECK_OK(fs_fallocate(f, HOLE, 200 * MIB, MIB, &writer));
 	now = fsc_attr(m, ino);
 	CHECK_TRUE(now.mtime_ns > was.mtime_ns && now.ctime_ns == now.mtime_ns);

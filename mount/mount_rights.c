@@ -87,6 +87,30 @@ void mount__rights_of_owner(struct fs_writer *w, fuse_req_t req)
 		w->acts_as_owner = acts_as_owner;
 }
 
+/* No name is empty. */
+static uint64_t key_of_shown(const struct mount_checked *table, const struct fuse_in_header *h)
+{
+	return mount__checked_key(table, h->nodeid, "") ^ h->pid;
+}
+
+void mount__rights_show(const struct fs_attr *a)
+{
+	const struct fuse_in_header *h = mount__request()->buf.mem;
+	struct mount_checked *table = &mount__request()->mount->calls->checked;
+
+	if (S_ISREG(a->mode) && a->mode & (S_ISUID | S_ISGID))
+		mount__checked_note(table, key_of_shown(table, h), h->pid, a->uid != h->uid);
+}
+
+/* fuse_setattr sends a GETATTR first. After that answer, the kernel refuses a stranger's chmod. */
+bool mount__rights_kernel_drops_setid(uint32_t mode)
+{
+	const struct fuse_in_header *h = mount__request()->buf.mem;
+	struct mount_checked *table = &mount__request()->mount->calls->checked;
+
+	return mount__checked_take(table, key_of_shown(table, h), h->pid) && !(mode & S_ISUID);
+}
+
 static void take_checked(struct fs_caller *c, unsigned index, fs_ino dir, const char *name)
 {
 	const struct mount_request *r = mount__request();

@@ -34,6 +34,13 @@ chgrp_drops_setgid() (
 	setpriv --reuid 61001 --regid 61001 --groups 61002 chgrp 61001 member outsider
 	[ "$(stat -c %a member outsider | xargs)" = "2660 660" ]
 )
+writes_during_chmod() {
+	install -m 4777 /dev/null "$1/file"
+	perl -e 'open F, "+<", shift or die; $other = shift;
+		$writer = fork or do { $) = $> = 61001; stat F and syswrite F, "x" or die "write: $!" for 1 .. 100; exit };
+		chmod 04776 + ++$round % 2, $other or die until waitpid $writer, 1;
+		exit !!$?' "$1/file" "$2/file"
+}
 removes_by_capability() (
 	cd "$1"
 	install -o 61002 /dev/null file
@@ -72,6 +79,7 @@ test_copies_have_dirty_pages() {
 test_user_namespaces_race_for_names() { in_each_mode "$PROG/likedisk" namespaces; }
 test_a_user_namespace_gives_no_rights() { in_each_mode gains_nothing_by_namespace; }
 test_a_former_owner_changes_no_mode() { in_each_mode "$PROG/likedisk" former_owner; }
+test_a_chmod_fails_no_write() { in_each_mode writes_during_chmod; }
 test_a_capability_passes_the_sticky_bit() { in_each_mode removes_by_capability; }
 test_an_outsiders_chgrp() { in_each_mode chgrp_drops_setgid; }
 test_many_groups() { in_each_mode keeps_setgid; }

@@ -56,7 +56,7 @@ void mount__follow_cancel(struct mount_follow *f);		   /* takes NULL */
 
 struct mount_walk { /* the job's rules say when it is freed */
 	struct mount_job job;
-	_Atomic pid_t walker; /* its thread while it walks, else 0 */
+	_Atomic pid_t walker; /* its thread during a lookup, else 0 */
 	int errnum;
 	char path[];
 };

@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "fs/names/by_number.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/dentries/mount_dentries.h"
@@ -18,9 +19,11 @@
 #define POLL_NS	   NS_PER_MS
 #define DROP_NS	   NS_PER_S	     /* the kernel may have had no dentry to drop */
 #define WAIT_NS	   (3 * NS_PER_S)    /* of requests: the new path may lie in a silent group */
+#define MOVED_NS   (30 * NS_PER_S)   /* instead, if `..` is surely wrong */
 #define BLOCKED_NS (50 * NS_PER_MS)  /* of requests: their callers may hold the lock */
 #define RETRY_NS   (10 * NS_PER_S)   /* after a follow has failed */
 #define WALKS_MAX  10u		     /* in one follow; the pause between them doubles */
+#define CROWD	   32u		     /* follows; with more, a walk may have to wait for a thread */
 
 struct mount_follow { /* its fiber owns it */
 	struct mount *mount;
@@ -177,6 +180,12 @@ void mount__follow_cancel(struct mount_follow *f)
 	fiber_cond_broadcast(&f->mount->dentries->progress);
 }
 
+/* A long wait is safe only if the mount would notice that the walk needs a waiting caller's lock. */
+static uint64_t wait_ns(const struct mount *mt, const struct mount_dentry *d)
+{
+	return d->parent && mt->own_proc && mt->dentries->followers.count < CROWD ? MOVED_NS : WAIT_NS;
+}
+
 static void start(struct mount *mt, struct mount_dentry *d)
 {
 	struct mount_follow *f = mem_must_alloc(sizeof(*f));
@@ -186,7 +195,7 @@ static void start(struct mount *mt, struct mount_dentry *d)
 				   .ino = d->ino,
 				   .dentry = d,
 				   .has_moved = d->parent != 0,
-				   .end_ns = now_ns(mt) + WAIT_NS};
+				   .end_ns = now_ns(mt) + wait_ns(mt, d)};
 	if (fiber_group_start(&mt->dentries->followers, loop_fibers(mt->loop), follower_main, f) != 0) {
 		mem_free(f);
 		return;
@@ -216,15 +225,15 @@ static bool is_awaited(const struct mount *mt, fs_ino ino, uint64_t end_ns)
 }
 
 /* False: it has not waited. @f may be gone afterwards. */
-static bool await_end(fuse_req_t req, const struct mount_follow *f)
+static bool await_end(fuse_req_t req, const struct mount_follow *f, uint64_t limit_ns)
 {
 	struct mount *mt = f->mount;
-	uint64_t end_ns = f->end_ns;
+	uint64_t end_ns = f->end_ns, leave_ns = u64_min(end_ns, now_ns(mt) + limit_ns);
 	fs_ino ino = f->ino;
 
 	if (now_ns(mt) >= end_ns || mount__is_own_call(req))
 		return false;
-	while (is_awaited(mt, ino, end_ns) && fiber_cond_wait(&mt->dentries->progress, end_ns) == 0)
+	while (is_awaited(mt, ino, end_ns) && fiber_cond_wait(&mt->dentries->progress, leave_ns) == 0)
 		continue;
 	return true;
 }
@@ -240,7 +249,7 @@ bool mount__follow_move(fuse_req_t req, const struct fs_attr *a)
 	if (!d->follow && !mount__dentry_is_right(mt, d, a) && now_ns(mt) >= d->retry_ns &&
 	    !mount__is_own_call(req))
 		start(mt, d);
-	return d->follow && await_end(req, d->follow);
+	return d->follow && await_end(req, d->follow, MOVED_NS);
 }
 
 void mount__follow_drop(struct mount *mt, struct mount_dentry *d)
@@ -263,7 +272,7 @@ void mount__follow_before_lookup(fuse_req_t req)
 			continue;
 		f->dropping = false;
 		fiber_cond_broadcast(&mt->dentries->progress);
-		(void)await_end(req, f);
+		(void)await_end(req, f, WAIT_NS);
 		return;
 	}
 }

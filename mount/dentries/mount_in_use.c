@@ -5,6 +5,7 @@
 #include <limits.h>
 #include <linux/fuse.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -19,6 +20,7 @@
 
 struct name_search {
 	struct mount_job job;
+	bool in_root; /* the name is known to lie in the mount's root */
 	bool found;
 	char name[];
 };
@@ -36,6 +38,14 @@ static bool has_component(const char *path, const char *name)
 		if (slice_eq(slice_of(path, len), slice_str(name)))
 			return true;
 	return false;
+}
+
+/* @path starts at the root of a mount of this file system. */
+static bool leads_through(const struct name_search *s, const char *path)
+{
+	path += strspn(path, "/");
+	return s->in_root ? slice_eq(slice_of(path, strcspn(path, "/")), slice_str(s->name))
+			  : has_component(path, s->name);
 }
 
 /* The place of @row inside this file system; "" if it is mounted elsewhere. */
@@ -60,21 +70,43 @@ static void search_table(struct name_search *s, pid_t process)
 		if (t.row.device != s->job.mount->device)
 			continue;
 		buf_add(&own_rows, &own, sizeof(own));
-		s->found |= has_component(t.row.root, s->name);
+		s->found |= leads_through(s, t.row.root);
 	}
 	buf_must(&own_rows);
 	for (struct mount_scan t = {.pid = process}; own_rows.len > 0 && mount_scan_next(&t);)
-		s->found |= has_component(place_inside(&own_rows, &t.row), s->name);
+		s->found |= leads_through(s, place_inside(&own_rows, &t.row));
 	buf_release(&own_rows);
+}
+
+/* The part of @target below its mount point; NULL in doubt, as after a chroot. */
+static const char *below_mount_point(pid_t process, const char *link, const char *target)
+{
+	const char *below = NULL;
+	struct statx sx;
+
+	if (statx(AT_FDCWD, link, AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, 0, &sx) != 0)
+		return NULL;
+	for (struct mount_scan t = {.pid = process}; mount_scan_next(&t);) {
+		size_t len = strlen(t.row.place);
+
+		if (t.row.id == sx.stx_mnt_id && strncmp(target, t.row.place, len) == 0 &&
+		    (target[len] == '/' || target[len] == '\0'))
+			below = target + len;
+	}
+	return below;
 }
 
 static void search_link(struct name_search *s, pid_t process, const char *link)
 {
 	char path[PROC_PATH_SIZE], target[PATH_MAX] = "";
+	const char *below;
 
 	snprintf(path, sizeof(path), "/proc/%d/%s", process, link);
-	s->found |= readlink(path, target, sizeof(target) - 1) > 0 && has_component(target, s->name) &&
-		    mount__is_at(s->job.mount, AT_FDCWD, path);
+	if (readlink(path, target, sizeof(target) - 1) <= 0 || !has_component(target, s->name) ||
+	    !mount__is_at(s->job.mount, AT_FDCWD, path))
+		return;
+	below = below_mount_point(process, path, target);
+	s->found |= !below || leads_through(s, below);
 }
 
 static bool has_new_namespace(pid_t process, struct buf *seen)
@@ -119,14 +151,16 @@ static void search_processes(struct mount_job *job)
 bool mount__name_in_use(const struct mount_request *r, const char *name)
 {
 	const struct fuse_in_header *h = r->buf.mem;
+	uint64_t node = mount__slot_request(r->mount, r->slot)->nodeid;
 	struct name_search *s;
 	bool found;
 
 	/* /proc shows neither this caller nor its mounts. The kernel keeps a view's names anyway. */
-	if (h->pid == 0 && mount__slot_request(r->mount, r->slot)->nodeid < NODE_PRIVATE)
+	if (h->pid == 0 && node < NODE_PRIVATE)
 		return true;
 	s = mem_must_alloc(sizeof(*s) + strlen(name) + 1);
 	memcpy(s->name, name, strlen(name) + 1);
+	s->in_root = h->opcode == FUSE_LOOKUP && node == FUSE_ROOT_ID;
 	mount__job_start(r->mount->pools[MOUNT_POOL_SEARCHES], &s->job, search_processes);
 	fiber_interrupt_clear(); /* the request has given up already */
 	found = !mount__job_wait(&s->job, SEARCH_NS) || s->found;
@@ -150,6 +184,18 @@ static int spare_in_lookup(const struct mount_request *r, const char *name, int 
 	return ENOMEM;
 }
 
+/* Else the source was gone, although another mount may have brought the name back since. */
+static bool may_lack_target(const struct mount_request *r)
+{
+	const struct fuse_in_header *h = r->buf.mem;
+	const struct fuse_rename_in *in = (const void *)(h + 1);
+	const struct fuse_rename2_in *in2 = (const void *)(h + 1);
+	struct fs_attr dir;
+
+	return (h->opcode == FUSE_RENAME2 && in2->flags & RENAME_EXCHANGE) ||
+	       fs_getattr(r->mount->fs, in->newdir, &dir) != 0 || dir.nlink == 0;
+}
+
 /* ENOENT may be about the target's directory. After ESTALE, the kernel finds that out by a lookup. */
 static int spare_in_rename(const struct mount_request *r, const char *name, int errnum)
 {
@@ -161,7 +207,7 @@ static int spare_in_rename(const struct mount_request *r, const char *name, int 
 		return EIO;
 	if (errnum == ENOENT && !r->view &&
 	    fs_lookup(r->mount->fs, h->nodeid, slice_str(name), &a) != ERR_NOT_FOUND &&
-	    mount__name_in_use(r, name))
+	    may_lack_target(r) && mount__name_in_use(r, name))
 		return ESTALE;
 	return errnum;
 }

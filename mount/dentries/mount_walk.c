@@ -21,17 +21,27 @@ static int open_root(const struct mount *mt)
 	return (int)(fd >= 0 ? fd : syscall(SYS_openat, AT_FDCWD, mt->cfg->mountpoint, O_PATH));
 }
 
+/* Outside this call, the thread also sleeps for memory and for other mount calls of the machine. */
+static int look_up_name(struct mount_walk *w, int dir, const char *name)
+{
+	struct open_how how = {.flags = O_PATH, .resolve = RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV};
+	long fd;
+
+	w->walker = gettid();
+	fd = syscall(SYS_openat2, dir, name, &how, sizeof(how));
+	w->walker = 0;
+	return (int)fd;
+}
+
 /* Name by name, because the path may be longer than PATH_MAX. Returns an errno. */
 static int look_up_names(struct mount_walk *w)
 {
-	struct open_how how = {.flags = O_PATH, .resolve = RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV};
 	int root = open_root(w->job.mount), dir = root;
 
 	if (root < 0 || !mount__is_at(w->job.mount, root, ""))
 		return EXDEV;
-	w->walker = gettid(); /* not earlier: a clone waits for all mount calls of the machine */
 	for (char *rest = w->path; rest;) {
-		int next = (int)syscall(SYS_openat2, dir, strsep(&rest, "/"), &how, sizeof(how));
+		int next = look_up_name(w, dir, strsep(&rest, "/"));
 
 		if (next < 0) /* a mount on the directory itself has moved with it */
 			return errno == EXDEV && !rest ? 0 : errno;
@@ -52,7 +62,6 @@ static void *walker_main(void *arg)
 		return NULL;
 	}
 	w->errnum = look_up_names(w);
-	w->walker = 0;
 	(void)close_range(0, ~0u, 0); /* a join does not wait for a thread's descriptors */
 	return NULL;
 }

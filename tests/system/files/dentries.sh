@@ -72,6 +72,7 @@ timeouts() {
 		(until_true 60 times_out "$name" && fails_with 'Cannot allocate memory' stat "$name") &
 		probes+=($!)
 	done
+	until_true 60 times_out "$HERE.unused"
 	fails_with 'Input/output error' stat "$HERE.unused"
 	for name in "${probes[@]}"; do wait "$name"; done
 	is_nested "$HERE/deep"
@@ -81,6 +82,19 @@ timeouts() {
 	grep -q 'The program gets ENOMEM' "$LOG"
 }
 test_timeouts_detach_nothing() { in_each_mode timeouts timeout=3; }
+
+test_equal_names_elsewhere_keep_eio() {
+	local name probes=()
+	begin timeout=3
+	nest "$HERE/work/inner"
+	cd "$HERE/work" || return
+	kill_node 1 STOP
+	for name in work inner "${MNT2##*/}"; do
+		until_true 20 fails_with 'Input/output error' stat "$MNT2/$name" &
+		probes+=($!)
+	done
+	for name in "${probes[@]}"; do wait "$name"; done
+}
 
 # Leases answer the lookups, so the signal meets the change. If they have ended, the call gives EINTR.
 interrupt_change() { # interrupt_change PERL: it can never succeed
@@ -210,6 +224,22 @@ test_no_call_sees_the_old_parent() {
 			}' "$THERE"
 		cd /
 	done
+}
+# The walk passes through an outer mount, which stands still as a thread on a busy machine does.
+test_a_slow_walk_is_awaited() {
+	local outer
+	begin nolease
+	outer=$(server_of "$(pgrep -of " $MNT2 ")")
+	MNT2=$HERE
+	# shellcheck disable=SC2064 # the variable is local
+	trap "kill -CONT $outer; cd /; end_mount" EXIT
+	begin rw
+	enter_job
+	mv "$THERE/new/job" "$THERE/running/"
+	kill -STOP "$outer"
+	(pass_seconds 4 && kill -CONT "$outer") &
+	says ../state running
+	wait $!
 }
 test_a_successor_follows() {
 	begin rw

@@ -389,6 +389,11 @@ stale_binds() {
 		done'
 	is "$(cd "$THERE" && cat n site/page site.old/page conf inner | xargs)/$(ls "$THERE/up.old/deep")" '1 new old/'
 	ends 0 '^$' txn -q -- true
+	# By now, the kernel has followed the move.
+	ends 1 '' txn -m "$T/site" -- sh -c 'echo aborted >"$T/site/page"; false'
+	ends 0 '' txn -m "$T/site" -- sh -c 'echo mine >>"$T/site/page"'
+	is "$(cd "$THERE" && cat site/page site.old/page | xargs)" 'new old mine'
+	rm -r site.old
 	ends 1 'was moved.*did not run' txn -m "$T/site" -- true
 	ends 1 'was moved.*no view has a path' txn begin -m "$T/site"
 	ends 1 'was moved.*no view has a path' txn ls -m "$T/site" -o json

@@ -180,7 +180,8 @@ bool mount__thread_has_run(struct mount *mt, pid_t thread, uint64_t *ticks)
 	return s.state != SIGHT_RUNNABLE || s.ticks >= *ticks + TICKS_ENOUGH;
 }
 
-static void sweep(struct mount *mt)
+/* A thread that has asked after the serial @old will probably ask again, which saves the look. */
+static void sweep(struct mount *mt, uint64_t old)
 {
 	struct mount_answers *all = &mt->answers;
 	bool is_long = all->count >= 2 * all->swept + SWEEP_MIN;
@@ -190,6 +191,8 @@ static void sweep(struct mount *mt)
 	TAILQ_FOREACH(a, &all->all, link) {
 		CHECK(!TAILQ_NEXT(a, link) || a->asked < TAILQ_NEXT(a, link)->asked);
 		CHECK(a->stage != ANSWER_TAKEN || a->use == USE_READS || a->use == USE_ATTRS);
+		if (a->asked > old && a->use != USE_NAME && !is_long)
+			continue;
 		if (a->stage == ANSWER_SENT || (a->stage == ANSWER_TAKEN && is_long))
 			buf_add(&asked, a, sizeof(*a));
 	}
@@ -205,12 +208,13 @@ static void sweeper_main(void *mount)
 
 	while (all->wanted && !mt->stopping) {
 		uint64_t pause_ns = fiber_cond_has_waiters(&all->progress) ? POLL_NS : MOUNT_KEPT_NS;
+		uint64_t old = all->serial;
 
 		(void)fiber_cond_wait(&all->hurry, env_mono_ns(loop_env(mt->loop)) + pause_ns);
 		all->wanted = mount__names_sweep(mt);
 		/* An upgrade waits for the look, which may wait for the parked FLUSH of an exec. */
 		if (!mt->pause.parking || fiber_cond_has_waiters(&all->progress))
-			sweep(mt);
+			sweep(mt, old);
 	}
 }
 
@@ -341,7 +345,7 @@ int mount__answers_inherit(struct mount *mt)
 		uint64_t asked = *thread ? adopt(mt, *thread, USE_NAME, NULL)->asked : 0;
 
 		while (asked && !err) {
-			sweep(mt);
+			sweep(mt, asked);
 			if (!mount__answer_find(mt, *thread, asked))
 				break;
 			err = fiber_sleep(POLL_NS);

@@ -632,6 +632,23 @@ static void a_warm_stat_takes_one_request_and_no_look(void)
 		play(stat_after_a_change, kind);
 }
 
+static void stat_beside_a_kept_name(void)
+{
+	uint64_t looks = 0;
+
+	for (unsigned i = 0; i < 20; i++) {
+		call_fstat(&m.callers[0], walk(&m.callers[0], 'a'), true);
+		stat_each_ms(&m.callers[0], 10);
+		looks += seen.looks;
+	}
+	demand(mt.names.given > 0 && looks == 0, "sweeps look at a busy caller");
+}
+
+static void kept_names_cost_a_busy_caller_no_look(void)
+{
+	play(stat_beside_a_kept_name, 0);
+}
+
 static void open_after_a_change(void)
 {
 	struct caller *c = &m.callers[0];
@@ -700,6 +717,28 @@ static void a_late_chmod_displaces_no_kept_attributes(void)
 		play(stat_beside_a_late_chmod, kind);
 }
 
+static void change_the_file(UNUSED void *unused)
+{
+	change(PLAIN, PLAIN);
+}
+
+static void stat_late_after_an_open(void)
+{
+	struct caller *c = &m.callers[0];
+
+	stat_each_ms(c, 10);
+	call_open(c);
+	mt.attrs.backoff[0].end_ns = UINT64_MAX; /* the next answer has no timeout */
+	c->late_ns = 10 * NS_PER_MS;
+	start(change_the_file, NULL);
+	call_fstat(c, PLAIN, true);
+}
+
+static void a_late_answer_revives_no_timeout(void)
+{
+	play(stat_late_after_an_open, 0);
+}
+
 static void open_each_ms(void *caller)
 {
 	m.callers[0].late_ns = 2 * NS_PER_MS;
@@ -733,9 +772,11 @@ static void the_record_forgets_threads_that_are_gone(void)
 static const struct check_test tests[] = {
 	TEST(stalled_callers_make_nothing_stale),
 	TEST(a_warm_stat_takes_one_request_and_no_look),
+	TEST(kept_names_cost_a_busy_caller_no_look),
 	TEST(a_warm_open_takes_two_requests),
 	TEST(a_late_renewal_costs_no_notices),
 	TEST(a_late_chmod_displaces_no_kept_attributes),
+	TEST(a_late_answer_revives_no_timeout),
 	TEST(ignored_answers_prove_nothing),
 	TEST(the_record_forgets_threads_that_are_gone),
 };

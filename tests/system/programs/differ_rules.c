@@ -83,6 +83,8 @@ bool rules_allow(const struct pair *p, struct call *c)
 		return from.st_ino != slots[TOP].ino;
 	case RENAME: /* fs-semantics.md: the kernel may not know of the removal. */
 		return !is_removed_below(p, c->side, c->to.slot, from.st_ino);
+	case FALLOCATE: /* Only a recent ext4 counts a hole behind the end as a change. */
+		return !(c->flags & FALLOC_FL_PUNCH_HOLE) || c->from.offset < from.st_size;
 	case COPY:
 		return S_ISREG(to.st_mode);
 	case SENDFILE:

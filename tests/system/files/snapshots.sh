@@ -174,7 +174,9 @@ test_paths_mean_what_they_mean_to_the_shell() {
 	}
 	for dir in "$T/gone" "$MNT/q/gone"; do (cd "$dir" && rm -r "$dir" && all_refuse 1 'was removed' src); done
 	(cd "$MNT/q/far" && rm -r "$MNT2/q/far" && all_refuse 1 'was removed' src)
-	(cd "$MNT/q/near" && mv "$MNT2/q/near" "$MNT2/q/away" && mkdir -p "$MNT2/q/near/src" && all_refuse 1 'was moved' src)
+	(cd "$MNT/q/near" && mv "$MNT2/q/near" "$MNT2/q/away" && mkdir -p "$MNT2/q/near/src" &&
+		exits 1 'has no /q/away/src' snap restore paths src &&
+		exits 0 "inode $(stat -c %i "$MNT2/q/away/src")," px where src)
 	(cd "$MNT/q" && all_refuse 2 'out of one' ../../src)
 	(cd "$MNT2/q" && umount -l "$MNT2" && all_refuse 1 detached src)
 	all_refuse 1 'f is not a directory' "$MNT/src/f/"

@@ -30,6 +30,7 @@ struct cell_config {
 	struct cell_device *device; /* borrowed until the close */
 	uint32_t step_cells;	    /* the files grow by so many at a time; 0: 512 */
 	bool inline_io;		    /* no thread: the callers do all I/O */
+	bool is_late;		    /* for a slow device: the engine writes cells, not the log */
 };
 
 /* Finds the files, and changes nothing. Reads work at once. ERR_IO, ERR_NOMEM. */

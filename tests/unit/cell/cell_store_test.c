@@ -24,7 +24,7 @@ static uint8_t bytes[BLOCKS][CELL_SIZE];
 
 static void open_on(struct cell_device *d)
 {
-	CHECK_OK(cell_store_open(&(struct cell_config){d, STEP, true}, &store, NULL));
+	CHECK_OK(cell_store_open(&(struct cell_config){d, STEP, true, false}, &store, NULL));
 }
 
 static void start(void)
@@ -574,7 +574,8 @@ static void a_transfer_waits_for_the_cells_that_fit(void)
 	struct cell_set *set;
 
 	cell_store_close(store);
-	CHECK_OK(cell_store_open(&(struct cell_config){&disk->device, STEP, false}, &store, NULL));
+	CHECK_OK(cell_store_open(&(struct cell_config){.device = &disk->device, .step_cells = STEP},
+				 &store, NULL));
 	start();
 	cell_store_tend(store, CELL_SIZE, CELL_TRIM_NONE);
 	set = cell_set_await(store, &from);

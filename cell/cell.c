@@ -24,7 +24,12 @@ int cell_store_open(const struct cell_config *cfg, struct cell_store **out, stru
 
 	s->device = cfg->device;
 	s->step = cfg->step_cells > 0 ? cfg->step_cells : STEP_CELLS_DEFAULT;
+	s->extent = CELL_EXTENT_MAX;
+	while (s->extent > CELL_OCTET && s->extent > s->step / 4)
+		s->extent /= 2;
+	s->wide_run = s->step > CELL_LONG_RUN ? s->step : CELL_LONG_RUN;
 	s->inline_io = cfg->inline_io;
+	s->is_late = cfg->is_late;
 	s->users = 1;
 	STAILQ_INIT(&s->unflushed);
 	TAILQ_INIT(&s->holds);
@@ -92,9 +97,9 @@ void cell_stats_get(struct cell_store *s, struct cell_stats *out)
 	*out = s->totals;
 	out->owned = s->cells[CELL_OWNED];
 	out->dropped = s->cells[CELL_DROPPED];
-	out->logged = s->cells[CELL_LOGGED];
+	out->logged = s->cells[CELL_LOGGED] - s->reserved;
 	out->frozen = s->cells[CELL_FREE] - s->free;
-	out->free = s->free + s->punching;
+	out->free = cell__usable(s) + s->punching;
 	cell__unlock(s);
 }
 

@@ -10,6 +10,7 @@
 
 #include "base/limits.h"
 #include "base/msg.h"
+#include "base/slice.h"
 
 #define CELL_SIZE	  BLOCK_SIZE
 #define CELLS_PER_FILE	  2048u
@@ -50,6 +51,12 @@ enum cell_trim {
 
 /* Until the next call, the files may take @growth more bytes of the disk. */
 void cell_store_tend(struct cell_store *s, uint64_t growth, enum cell_trim trim);
+/* No file is being written: the next trim may take the rest of all extents. */
+void cell_store_end_extents(struct cell_store *s);
+
+bool cell_store_is_late(const struct cell_store *s); /* takes NULL */
+/* For a late store. From now on, a put waits for the start and for the next cell_store_tend(). */
+void cell_store_allow_puts(struct cell_store *s);
 
 /* Before the start, when engine and log have named their cells: gives all others back at once. */
 void cell_store_trim_now(struct cell_store *s);
@@ -65,6 +72,7 @@ struct cell_stats {	  /* in cells; the first five add up to all that the files h
 	uint64_t frozen;  /* protected, or in doubt */
 	uint64_t free;
 	uint64_t unflushed; /* dropped after the last finished flush began */
+	uint64_t unsynced;  /* put after the last finished sync began */
 	uint64_t files;
 	uint64_t written, claimed, read, punched, syncs; /* since the open */
 };
@@ -87,6 +95,12 @@ void cell_doubt(struct cell_store *s, bool doubt);
 /* True: the CELL_SIZE bytes at this very address lie in a synced cell, which the caller now owns.
  * False: store the bytes. It never waits for I/O, and succeeds at most once for a cell. */
 bool cell_claim(struct cell_store *s, const void *bytes, struct cell_ref *out);
+
+/* True: the block of @key now lies in an unsynced cell, which the caller owns. False: store the
+ * bytes. For one thread, which waits while the files grow. A failing disk ends the process. */
+bool cell_put(struct cell_store *s, struct slice key, const void *bytes, struct cell_ref *out);
+/* Syncs the cells of all puts that have returned, or ends the process. Puts go on meanwhile. */
+void cell_sync_puts(struct cell_store *s);
 
 /* No key of @group refers to these cells any more: no view or flush that begins after this call
  * sees such a key. Also for claimed cells that were never committed. Call it once for each cell. */

@@ -56,6 +56,41 @@ static void audit_files(const struct cell_store *s)
 	CHECK(files == s->totals.files);
 }
 
+static uint32_t free_extents(const struct cell_store *s, uint32_t file)
+{
+	uint32_t count = 0;
+
+	for (uint32_t first = 0; first < CELLS_PER_FILE; first += s->extent) {
+		uint32_t n = 0;
+
+		while (n < s->extent && cell__state(s, file * CELLS_PER_FILE + first + n) == CELL_FREE)
+			n++;
+		count += n == s->extent;
+	}
+	return count;
+}
+
+/* 8 */
+static void audit_extents(const struct cell_store *s)
+{
+	uint64_t reserved = 0, extents = 0;
+
+	for (const struct cell_stream *x = s->streams; x < s->streams + CELL_STREAMS; x++) {
+		for (uint32_t cell = x->next; cell != x->end; cell++, reserved++) {
+			CHECK(cell__state(s, cell) == CELL_LOGGED && cell__has(s, cell, CELL_BACKED));
+			CHECK(cell / CELLS_PER_FILE >= s->frozen_below);
+		}
+	}
+	for (uint32_t i = s->frozen_below; i < s->file_limit; i++) {
+		uint32_t count = free_extents(s, i);
+
+		CHECK(s->flags[CELL_HAS_EXTENT][i] == (count > 0));
+		extents += count;
+	}
+	CHECK(reserved == s->reserved);
+	CHECK(extents == s->extents);
+}
+
 /* Returns the number of cells that wait for @h, or with NULL for a flush. */
 static uint64_t audit_drops(const struct cell_store *s, const struct cell_hold *h)
 {
@@ -103,6 +138,7 @@ void cell__audit(struct cell_store *s)
 {
 	cell__lock(s);
 	audit_files(s);
+	audit_extents(s);
 	audit_dropped(s);
 	audit_offers(s);
 	cell__unlock(s);

@@ -28,6 +28,11 @@ struct cell_device_ops {
 	int (*read)(struct cell_device *d, uint32_t cell, void *const *blocks, uint32_t count,
 		    bool from_disk);
 	void (*free)(struct cell_device *d);
+
+	/* One thread writes through the kernel's cache. ERR_BUSY: sync the puts, and try again. */
+	int (*put)(struct cell_device *d, uint32_t cell, const void *block, struct msg *m);
+	/* One thread at a time syncs the puts that have returned. After an error, they may be lost. */
+	int (*sync_puts)(struct cell_device *d, struct msg *m);
 };
 
 struct cell_device {

@@ -15,6 +15,9 @@
 
 #define CELL_LONG_RUN 32u /* cells that are worth a hole on a disk that is not short */
 
+#define CELL_EXTENT_MAX 128u /* cells */
+#define CELL_STREAMS	16u
+
 /* A cell's state is the last of these whose bit it has. */
 enum cell_bit { CELL_BACKED, CELL_LOGGED, CELL_OWNED, CELL_DROPPED, CELL_BITS };
 #define CELL_FREE CELL_BACKED
@@ -24,6 +27,7 @@ struct cell_file {
 	uint8_t bits[CELL_BITS][CELL_BITMAP_BYTES];
 	uint32_t cells[CELL_HOLE + 1]; /* by state */
 	uint32_t octets;	       /* that are all free */
+	uint32_t extents;	       /* likewise */
 	bool exists;
 };
 
@@ -31,9 +35,12 @@ struct cell_file {
 enum cell_flag {
 	CELL_HAS_FREE,
 	CELL_HAS_OCTET,
-	/* A search that finds no long run clears these two, until the file changes. */
+	CELL_HAS_EXTENT,
+	/* A search that finds no run of its length clears its flag, until the file changes. */
 	CELL_MAY_GROW,
+	CELL_MAY_GROW_EXTENT,
 	CELL_MAY_TRIM,
+	CELL_MAY_TRIM_WIDE,
 	CELL_FLAGS
 };
 
@@ -75,10 +82,20 @@ struct cell_address {
 	UT_hash_handle hh;
 };
 
+struct cell_stream { /* a large file that was written lately */
+	struct cell_origin last;
+	uint64_t in_order;  /* blocks since the last jump */
+	uint64_t used;	    /* by stream_clock */
+	uint32_t next, end; /* the rest of its extent; these cells have the bit CELL_LOGGED */
+};
+
 struct cell_store {
-	struct cell_device *device; /* these three are constant */
+	struct cell_device *device; /* these six are constant */
 	uint32_t step;
-	bool inline_io;
+	uint32_t extent;   /* cells; a power of two */
+	uint32_t wide_run; /* cells that are worth a hole on a disk with ample space */
+	bool inline_io, is_late;
+	_Atomic bool takes_puts; /* needs no lock */
 
 	pthread_mutex_t write_lock; /* held from a write to its sync; taken before `lock` */
 	pthread_mutex_t lock;
@@ -90,7 +107,7 @@ struct cell_store {
 	uint32_t file_limit;
 	uint32_t freezes[CELL_FREEZES], frozen_below; /* file numbers; the largest of them */
 	uint64_t cells[CELL_HOLE];		      /* by state */
-	uint64_t free, octets;			      /* of the files that are not frozen */
+	uint64_t free, octets, extents;		      /* of the files that are not frozen */
 	uint32_t current;			      /* the file that gave the last cell */
 	struct cell_stats totals;		      /* from `unflushed` on */
 
@@ -99,11 +116,21 @@ struct cell_store {
 	struct cell_drops unflushed;
 	TAILQ_HEAD(, cell_hold) holds; /* oldest first */
 
+	/* cell_extent.c */
+	struct cell_stream streams[CELL_STREAMS];
+	uint64_t stream_clock;
+	uint64_t reserved;     /* cells in the rests of extents; not a part of `free` */
+	uint32_t last_cell;    /* that was taken outside an extent */
+	uint64_t last_data_id; /* of its block; 0 once another cell is taken */
+	bool wants_extents;
+
 	/* cell_space.c */
 	pthread_t thread;
 	pthread_cond_t work;
-	pthread_cond_t grown; /* cell_set_await() may go on */
+	pthread_cond_t grown; /* cell_set_await() or cell_put() may go on */
 	bool has_thread, stop;
+	bool is_tended;	 /* since the start */
+	bool trims_wide; /* the trim punches only wide runs */
 	bool wanted;	 /* a set has left few free cells */
 	uint64_t growth; /* cells */
 	enum cell_trim trim;
@@ -125,6 +152,11 @@ static inline void cell__unlock(struct cell_store *s)
 static inline bool cell__bit(const uint8_t *bitmap, uint32_t index)
 {
 	return (bitmap[index / 8] >> index % 8 & 1) != 0;
+}
+
+static inline uint64_t cell__usable(const struct cell_store *s)
+{
+	return s->free + s->reserved;
 }
 
 static inline bool cell__is_unused(const struct cell_file *f)
@@ -150,7 +182,15 @@ uint32_t cell__mark_all(struct cell_store *s, uint32_t file, const uint8_t *bitm
 /* The lowest file with @flag that is not frozen, or else the first such number behind all files. */
 uint32_t cell__first(const struct cell_store *s, enum cell_flag flag);
 void cell__freeze(struct cell_store *s, enum cell_freeze why, uint32_t below);
-void cell__take(struct cell_store *s, uint32_t *cells, uint32_t count); /* at most s->free */
+/* These two return a first cell. They need s->free > 0, and s->extents > 0. */
+uint32_t cell__find_run(struct cell_store *s);
+uint32_t cell__find_extent(const struct cell_store *s);
+
+/* cell_extent.c */
+/* Makes @count cells logged, at most cell__usable(). @origins may be NULL. */
+void cell__take(struct cell_store *s, const struct cell_origin *origins, uint32_t *cells,
+		uint32_t count);
+void cell__end_extents(struct cell_store *s);
 
 /* cell_space.c */
 void cell__want(struct cell_store *s); /* with inline_io, it releases the lock meanwhile */

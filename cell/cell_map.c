@@ -15,18 +15,20 @@ static void add_number(struct cell_store *s)
 	}
 	s->files[number] = NULL;
 	for (unsigned flag = 0; flag < CELL_FLAGS; flag++)
-		s->flags[flag][number] = flag == CELL_MAY_GROW;
+		s->flags[flag][number] = flag == CELL_MAY_GROW || flag == CELL_MAY_GROW_EXTENT;
 }
 
 static void set_flags(struct cell_store *s, uint32_t number)
 {
 	const struct cell_file *f = s->files[number];
+	bool is_empty = f->exists && cell__is_unused(f);
 
 	s->flags[CELL_HAS_FREE][number] = f->cells[CELL_FREE] > 0;
 	s->flags[CELL_HAS_OCTET][number] = f->octets > 0;
 	s->flags[CELL_MAY_GROW][number] = f->cells[CELL_HOLE] >= CELL_LONG_RUN;
-	s->flags[CELL_MAY_TRIM][number] =
-		f->cells[CELL_FREE] >= CELL_LONG_RUN || (f->exists && cell__is_unused(f));
+	s->flags[CELL_MAY_GROW_EXTENT][number] = f->cells[CELL_HOLE] >= s->extent;
+	s->flags[CELL_MAY_TRIM][number] = f->cells[CELL_FREE] >= CELL_LONG_RUN || is_empty;
+	s->flags[CELL_MAY_TRIM_WIDE][number] = f->cells[CELL_FREE] >= s->wide_run || is_empty;
 }
 
 uint32_t cell__first(const struct cell_store *s, enum cell_flag flag)
@@ -82,6 +84,30 @@ static uint8_t free_bits(const struct cell_file *f, uint32_t octet)
 			 ~f->bits[CELL_OWNED][octet] & ~f->bits[CELL_DROPPED][octet]);
 }
 
+static bool is_free_extent(const struct cell_store *s, const struct cell_file *f, uint32_t index)
+{
+	for (uint32_t i = index; i < index + s->extent; i += CELL_OCTET)
+		if (free_bits(f, i / CELL_OCTET) != UINT8_MAX)
+			return false;
+	return true;
+}
+
+static void count_extents(struct cell_store *s, uint32_t number)
+{
+	struct cell_file *f = s->files[number];
+	uint32_t count = 0;
+
+	if (f->cells[CELL_FREE] == CELLS_PER_FILE) /* as most files are during a start */
+		count = CELLS_PER_FILE / s->extent;
+	else
+		for (uint32_t index = 0; index < CELLS_PER_FILE; index += s->extent)
+			count += is_free_extent(s, f, index);
+	if (number >= s->frozen_below)
+		s->extents = s->extents - f->extents + count;
+	f->extents = count;
+	s->flags[CELL_HAS_EXTENT][number] = count > 0;
+}
+
 /* Adds a cell to all sums, or with @sign -1 takes it out. */
 static void tally(struct cell_store *s, struct cell_file *f, uint32_t cell, int sign)
 {
@@ -101,12 +127,15 @@ static void tally(struct cell_store *s, struct cell_file *f, uint32_t cell, int 
 void cell__mark(struct cell_store *s, uint32_t cell, enum cell_bit bit, bool on)
 {
 	struct cell_file *f = cell__file(s, cell / CELLS_PER_FILE);
+	uint32_t octets = f->octets;
 
 	if (cell__has(s, cell, bit) == on)
 		return;
 	tally(s, f, cell, -1);
 	f->bits[bit][cell % CELLS_PER_FILE / 8] ^= (uint8_t)(1u << cell % 8);
 	tally(s, f, cell, 1);
+	if (f->octets != octets)
+		count_extents(s, cell / CELLS_PER_FILE);
 	set_flags(s, cell / CELLS_PER_FILE);
 }
 
@@ -149,27 +178,30 @@ uint32_t cell__mark_all(struct cell_store *s, uint32_t file, const uint8_t *bitm
 		le64_put(bits + at, on ? old | word : old & ~word);
 		tally_word(s, file, at, 1);
 	}
+	count_extents(s, file);
 	set_flags(s, file);
 	return had;
 }
 
 void cell__freeze(struct cell_store *s, enum cell_freeze why, uint32_t below)
 {
+	cell__end_extents(s);
 	s->freezes[why] = below;
 	s->frozen_below = 0;
 	for (unsigned i = 0; i < CELL_FREEZES; i++)
 		if (s->freezes[i] > s->frozen_below)
 			s->frozen_below = s->freezes[i];
-	s->free = s->octets = 0;
+	s->free = s->octets = s->extents = 0;
 	for (uint32_t i = s->frozen_below; i < s->file_limit; i++) {
 		s->free += s->files[i] != NULL ? s->files[i]->cells[CELL_FREE] : 0;
 		s->octets += s->files[i] != NULL ? s->files[i]->octets : 0;
+		s->extents += s->files[i] != NULL ? s->files[i]->extents : 0;
 	}
 }
 
 /* Long runs come first. Each further file costs a sync, so the present file is used up. Then comes
  * the lowest one, so that high files get empty. */
-static uint32_t find_run(struct cell_store *s)
+uint32_t cell__find_run(struct cell_store *s)
 {
 	enum cell_flag flag = s->octets > 0 ? CELL_HAS_OCTET : CELL_HAS_FREE;
 	uint8_t least = s->octets > 0 ? UINT8_MAX : 1;
@@ -187,17 +219,12 @@ static uint32_t find_run(struct cell_store *s)
 	return cell;
 }
 
-void cell__take(struct cell_store *s, uint32_t *cells, uint32_t count)
+uint32_t cell__find_extent(const struct cell_store *s)
 {
-	uint32_t cell = 0;
+	uint32_t number = cell__first(s, CELL_HAS_EXTENT), index = 0;
 
-	CHECK(s->started && count <= s->free);
-	s->trim_saw = UINT64_MAX;
-	for (uint32_t i = 0; i < count; i++, cell++) {
-		if (cell % CELLS_PER_FILE == 0 || cell__state(s, cell) != CELL_FREE)
-			cell = find_run(s);
-		CHECK(cell__state(s, cell) == CELL_FREE);
-		cell__mark(s, cell, CELL_LOGGED, true);
-		cells[i] = cell;
-	}
+	CHECK(number < s->file_limit);
+	while (!is_free_extent(s, s->files[number], index))
+		index += s->extent;
+	return number * CELLS_PER_FILE + index;
 }

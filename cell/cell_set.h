@@ -11,6 +11,13 @@
 
 struct cell_set;
 
+struct cell_origin {
+	uint64_t data_id; /* of the user's file; 0: unknown */
+	uint64_t block;	  /* its number in that file */
+};
+
+struct cell_origin cell_origin_of(struct slice key); /* takes any key */
+
 struct cell_source {
 	const uint8_t *bytes;
 	const uint32_t *offsets; /* of the blocks in `bytes`; ascending, without overlap */
@@ -18,6 +25,7 @@ struct cell_source {
 	/* The set borrows `bytes` until it calls this, on any thread. May be NULL. */
 	void (*release)(void *ctx);
 	void *ctx;
+	const struct cell_origin *origins; /* of the blocks; may be NULL */
 };
 
 struct cell_item {

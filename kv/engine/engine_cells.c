@@ -191,16 +191,32 @@ void engine__cell_replace(struct engine_group *g, struct slice key)
 		list_add(&g->cells.dropped, ref.cell);
 }
 
+static bool put_late(struct engine *e, struct slice key, const void *bytes, struct cell_ref *ref)
+{
+	if (!cell_put(e->cells, key, bytes, ref))
+		return false;
+	atomic_fetch_add(&e->unflushed_bytes, CELL_SIZE);
+	return true;
+}
+
+void engine__cells_sync(struct engine *e)
+{
+	struct cell_store *cells = atomic_load(&e->late_cells);
+
+	if (cells)
+		cell_sync_puts(cells);
+}
+
 /* The value is @head and @tail together. True: @stored is its reference. */
-static bool claim(struct engine *e, struct slice head, struct slice tail, struct cell_ref *ref,
-		  uint8_t stored[REF_SIZE])
+static bool claim(struct engine *e, struct slice key, struct slice head, struct slice tail,
+		  struct cell_ref *ref, uint8_t stored[REF_SIZE])
 {
 	if (tail.len == 0 && head.len > ENGINE_HEAD_SIZE) {
 		tail = slice_of(head.p + ENGINE_HEAD_SIZE, head.len - ENGINE_HEAD_SIZE);
 		head.len = ENGINE_HEAD_SIZE;
 	}
 	if (!e->cells || head.len != ENGINE_HEAD_SIZE || tail.len != CELL_SIZE ||
-	    !cell_claim(e->cells, tail.p, ref))
+	    !(cell_claim(e->cells, tail.p, ref) || put_late(e, key, tail.p, ref)))
 		return false;
 	engine__ref_encode(stored, head, *ref);
 	return true;
@@ -212,7 +228,7 @@ bool engine__cell_put(struct engine_group *g, struct slice key, struct slice hea
 	uint8_t value[REF_SIZE];
 	struct cell_ref ref;
 
-	if (atomic_load(&g->cells.in_doubt) || !claim(g->engine, head, tail, &ref, value))
+	if (atomic_load(&g->cells.in_doubt) || !claim(g->engine, key, head, tail, &ref, value))
 		return false;
 	list_add(&g->cells.claimed, ref.cell);
 	write_to(g->batch, (struct engine_pos){TABLE_BLOCK, key}, slice_of(value, sizeof(value)));
@@ -494,6 +510,7 @@ static void load_group(struct engine_group *g)
 void engine_use_cells(struct engine *e, struct cell_store *cells)
 {
 	e->cells = cells;
+	atomic_store(&e->late_cells, cell_store_is_late(cells) ? cells : NULL);
 	e->doubts = 0;
 	if (!cells)
 		return;
@@ -518,7 +535,8 @@ void engine__staged_put(struct engine_group *g, struct engine_pos pos, struct sl
 	uint8_t stored[REF_SIZE];
 	struct cell_ref ref;
 
-	if (pos.table == TABLE_BLOCK && claim(g->engine, value, (struct slice){0}, &ref, stored)) {
+	if (pos.table == TABLE_BLOCK &&
+	    claim(g->engine, pos.key, value, (struct slice){0}, &ref, stored)) {
 		CHECK(engine__staged_own(g, ref.cell));
 		value = slice_of(stored, sizeof(stored));
 	}

@@ -46,13 +46,15 @@ void engine__cell_replace(struct engine_group *g, struct slice key);
 /* True: the value lies in a cell, and the batch now has the reference. */
 bool engine__cell_put(struct engine_group *g, struct slice key, struct slice head,
 		      struct slice tail);
+/* An implementation calls this between a write of references and storing them on disk. */
+void engine__cells_sync(struct engine *e);
 void engine__bitmaps_update(struct engine_group *g); /* adds them to the batch, before its commit */
 void engine__cells_settle(struct engine_group *g, bool committed); /* at the end of a batch */
 /* ops->install_finish, which takes the staged cells over and drops those of the old state. */
 int engine__swap(struct engine_group *g, uint64_t applied);
 
 /* As ops->install_put. If the tail of @value is offered at this address, and its cell is synced, the
- * staged generation gets a reference and owns that cell. */
+ * staged generation gets a reference and owns that cell. A late store needs no offer. */
 void engine__staged_put(struct engine_group *g, struct engine_pos pos, struct slice value);
 bool engine__staged_own(struct engine_group *g, uint32_t cell); /* false: it has that cell already */
 /* The open batch takes all staged cells: its commit sets their bits in the live bitmaps. */

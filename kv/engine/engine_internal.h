@@ -102,6 +102,8 @@ struct engine {
 	pthread_mutex_t groups_lock; /* of the list; its elements never leave */
 	SLIST_HEAD(engine_groups, engine_group) groups;
 	struct cell_store *cells;	  /* may be NULL */
+	/* The same store if it is late, or NULL; for threads that run before engine_use_cells. */
+	struct cell_store *_Atomic late_cells;
 	unsigned doubts;		  /* groups whose cells are in doubt; under groups_lock */
 	uint64_t changes_bytes;		  /* of all change lists; under groups_lock */
 	uint64_t changes_limit;

@@ -13,7 +13,7 @@ static struct engine_pos pos_of(const struct engine_key *key)
 	return (struct engine_pos){key->table, buf_slice(&key->bytes)};
 }
 
-/* The value becomes a blob. The old cell is dropped, and keeps its bytes until a flush. */
+/* The value becomes a blob or a late cell. The old cell keeps its bytes until a flush. */
 static void replace(struct engine_group *g, struct engine_pos pos, struct slice value)
 {
 	engine_begin(g);

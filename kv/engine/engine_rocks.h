@@ -18,6 +18,7 @@
  *   engine_rocks_room.c     room for what was deleted
  *   engine_rocks_install.c  second states, and what crashes leave of them
  *   engine_rocks_purge.c    range deletes of older programs
+ *   engine_rocks_late.c     syncs late cells before tables
  *   engine_rocks_probe.c    a test of RocksDB's scans
  *   engine_rocks_manifest.c mends MANIFEST and CURRENT
  */
@@ -149,6 +150,11 @@ struct rocks {
 		_Atomic(struct disk_source *) source;
 		_Atomic uint64_t until_ns;
 	} parked;
+	struct {
+		pthread_mutex_t lock;
+		uint64_t synced_version; /* of the family of blocks, before the last sync of cells */
+		bool is_closing;
+	} late;
 };
 
 struct rocks_group {
@@ -293,6 +299,11 @@ bool rocks__has_blobs(unsigned family);
 bool rocks__blobs_tend(struct rocks *r, uint64_t usable);
 bool rocks__blobs_survey(struct rocks *r); /* sets room.garbage. False: from old figures. The keeper */
 
+/* ---- engine_rocks_late.c ---- */
+
+void rocks__late_file_created(const char *path); /* by any code of the process */
+void rocks__late_close(struct rocks *r);	 /* before the handles of the families go */
+
 /* ---- engine_rocks_reserve.c ---- */
 
 enum rocks_purpose { /* each one may take less of the reserve than the one before */
@@ -304,6 +315,7 @@ enum rocks_purpose { /* each one may take less of the reserve than the one befor
 	ROCKS_FOR_COMPACTION,
 };
 
+struct rocks *rocks__engine_at(const char *path);  /* NULL: no open engine has this file */
 uint64_t rocks__free_bytes(const struct rocks *r); /* of the disk */
 /* From now on, calls in the engine's directory do not fail for lack of space. */
 void rocks__reserve_open(struct rocks *r, uint64_t size);

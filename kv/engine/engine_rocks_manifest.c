@@ -3,6 +3,8 @@
  * engine_rocks_calls.c: it holds the lock that they take, and must not wait for free space. */
 #include "kv/engine/engine_rocks_manifest.h"
 
+#include <rocksdb/c.h>
+
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -18,7 +20,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/metric.h"
-#include "kv/engine/engine.h"
+#include "kv/engine/engine_rocks.h"
 #include "kv/engine/engine_rocks_calls.h"
 #include "kv/engine/engine_rocks_seal.h"
 
@@ -90,8 +92,10 @@ static struct rocks_manifest *lock_slot(const char *path, const char *prefix)
 
 static void on_created(const char *path, int fd)
 {
-	struct rocks_manifest *m = lock_slot(path, PREFIX);
+	struct rocks_manifest *m;
 
+	rocks__late_file_created(path);
+	m = lock_slot(path, PREFIX);
 	if (!m)
 		return;
 	forget(m);

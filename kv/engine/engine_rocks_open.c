@@ -191,6 +191,7 @@ static void rocks_close(struct engine *e)
 	struct rocks *r = rocks_of(e);
 
 	stop_threads(r);
+	rocks__late_close(r);
 	rocks__disk_tend(r, UINT64_MAX);
 	free_groups(r);
 	if (atomic_load(&r->spare))
@@ -215,6 +216,7 @@ static void rocks_close(struct engine *e)
 	pthread_mutex_destroy(&r->flush_lock);
 	pthread_rwlock_destroy(&r->begin_lock);
 	pthread_mutex_destroy(&r->blobs_lock);
+	pthread_mutex_destroy(&r->late.lock);
 	pthread_mutex_destroy(&r->figures.lock);
 	rocks__reserve_close(r);
 	engine__release(e);
@@ -281,6 +283,7 @@ int engine_rocks_open(const struct engine_config *cfg, struct engine **out, stru
 	atomic_init(&r->spare, NULL);
 	atomic_init(&r->dirty, false);
 	atomic_init(&r->compacting, 0);
+	CHECK(pthread_mutex_init(&r->late.lock, NULL) == 0);
 	CHECK(pthread_mutex_init(&r->blobs_lock, NULL) == 0);
 	CHECK(pthread_mutex_init(&r->figures.lock, NULL) == 0);
 	r->figures.cache_max = cfg->memory_bytes ? 0 : rocks__cache_max("");

@@ -190,6 +190,13 @@ static struct rocks *engine_of(const char *path, const char **name)
 	return r;
 }
 
+struct rocks *rocks__engine_at(const char *path)
+{
+	const char *name;
+
+	return engine_of(path, &name);
+}
+
 /* Small tables hold deletes, or references to blob files: writing them frees space. */
 static enum rocks_purpose purpose_of(struct rocks *r, const struct rocks_call *c, bool has_records,
 				     bool compacts)

@@ -21,6 +21,7 @@ struct node_cells {
 	struct env_timer timer;		      /* ends that wait */
 	struct work_queue *writer;	      /* of state transfers; NULL before the first */
 	uint64_t wanted_ns;		      /* when an entry or a chunk last asked for cells */
+	uint64_t written;		      /* cells of a late store, as of the last account */
 	bool salvages;			      /* this start has found KV_SALVAGE_FILE */
 };
 

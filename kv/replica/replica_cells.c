@@ -13,6 +13,7 @@ struct blocks {
 	bool imports;
 	uint32_t count;
 	uint32_t offsets[CELL_SET_MAX];
+	struct cell_origin origins[CELL_SET_MAX];
 };
 
 static void add_block(struct blocks *b, const uint8_t *bytes)
@@ -40,6 +41,7 @@ static void add_blocks(void *ctx, uint64_t client, const struct txn_mut *muts, u
 		if (m->kind != TXN_PUT || m->value.len != CELL_SIZE || !txn_key_is_block(m->key))
 			continue;
 		add_block(b, m->value.p);
+		b->origins[b->count - 1] = cell_origin_of(m->key);
 	}
 }
 
@@ -80,8 +82,8 @@ struct cell_set *kv__cells_take(struct kv_replica *r, struct paxos_entry *e)
 	}
 	if (b.count < BLOCKS_MIN && !b.imports)
 		return NULL;
-	set = r->io->take_cells(
-		r->io_ctx, &(struct cell_source){e->data, b.offsets, b.count, release_entry, e});
+	set = r->io->take_cells(r->io_ctx, &(struct cell_source){e->data, b.offsets, b.count,
+								 release_entry, e, b.origins});
 	if (set)
 		offer(r, paxos_entry_ref(e), set);
 	return set;

@@ -14,6 +14,7 @@ struct fault_cell {
 	bool backed;
 	uint8_t *synced;  /* NULL: zeros */
 	uint8_t *written; /* NULL: nothing since the sync */
+	uint64_t put;	  /* the number of its last put */
 };
 
 struct cell_fault_file {
@@ -128,6 +129,15 @@ static int fault_write(struct cell_device *d, uint32_t cell, const void *const *
 	return err;
 }
 
+static void make_durable(struct fault_cell *c)
+{
+	if (c->written == NULL)
+		return;
+	mem_free(c->synced);
+	c->synced = c->written;
+	c->written = NULL;
+}
+
 static int fault_sync(struct cell_device *d, uint32_t file, struct msg *m)
 {
 	int err = step(fault_of(d), CELL_STEP_SYNC, 0, m);
@@ -135,13 +145,38 @@ static int fault_sync(struct cell_device *d, uint32_t file, struct msg *m)
 
 	if (err != 0 || fault_of(d)->dead)
 		cell_fault_tear(fault_of(d));
-	for (uint32_t i = 0; c != NULL && i < CELLS_PER_FILE; i++) {
-		if (c[i].written == NULL)
-			continue;
-		mem_free(c[i].synced);
-		c[i].synced = c[i].written;
-		c[i].written = NULL;
-	}
+	for (uint32_t i = 0; c != NULL && i < CELLS_PER_FILE; i++)
+		make_durable(&c[i]);
+	return err;
+}
+
+static int fault_put(struct cell_device *d, uint32_t cell, const void *block, struct msg *m)
+{
+	int err = fault_write(d, cell, &block, 1, m);
+	struct fault_cell *c = cells_at(fault_of(d), cell, 1);
+
+	if (err == 0 && c != NULL)
+		c->put = ++fault_of(d)->puts;
+	return err;
+}
+
+/* The puts that come while it waits stay unsynced. */
+static int fault_sync_puts(struct cell_device *d, struct msg *m)
+{
+	struct cell_fault *f = fault_of(d);
+	uint64_t puts = f->puts;
+	int err;
+
+	if (puts == f->synced_puts)
+		return 0;
+	err = step(f, CELL_STEP_SYNC, 0, m);
+	if (err != 0 || f->dead)
+		cell_fault_tear(f);
+	for (uint32_t file = 0; file < CELL_FAULT_FILES; file++)
+		for (uint32_t i = 0; f->files[file] != NULL && i < CELLS_PER_FILE; i++)
+			if (f->files[file]->cells[i].put <= puts)
+				make_durable(&f->files[file]->cells[i]);
+	f->synced_puts = puts;
 	return err;
 }
 
@@ -171,9 +206,9 @@ static void fault_close(struct cell_device *d)
 
 struct cell_fault *cell_fault_new(uint64_t seed)
 {
-	static const struct cell_device_ops ops = {fault_list,	 fault_back,  fault_punch,
-						   fault_remove, fault_write, fault_sync,
-						   fault_read,	 fault_close};
+	static const struct cell_device_ops ops = {
+		fault_list, fault_back, fault_punch, fault_remove, fault_write,
+		fault_sync, fault_read, fault_close, fault_put,	   fault_sync_puts};
 	struct cell_fault *f = mem_must_alloc(sizeof(*f));
 
 	f->device = (struct cell_device){&ops, true};
@@ -224,6 +259,7 @@ static void tear_cell(struct cell_fault *f, struct fault_cell *c)
 
 void cell_fault_tear(struct cell_fault *f)
 {
+	f->synced_puts = f->puts;
 	for (uint32_t file = 0; file < CELL_FAULT_FILES; file++)
 		for (uint32_t i = 0; f->files[file] != NULL && i < CELLS_PER_FILE; i++)
 			if (f->files[file]->cells[i].written != NULL)

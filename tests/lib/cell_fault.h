@@ -17,6 +17,7 @@ struct cell_fault {
 	bool dead;	  /* the power is off: changes succeed, and do nothing */
 	bool stale_cache; /* only reads from the disk return the right bytes */
 	uint64_t backed;  /* cells */
+	uint64_t puts, synced_puts;
 	uint64_t seed;
 	struct cell_fault_file *files[CELL_FAULT_FILES];
 };

@@ -11,10 +11,13 @@ void ecf_restart_cells(struct engine_cells_fixture *f)
 	struct cell_config cfg = {.device = &f->disk->device, .step_cells = 32, .inline_io = true};
 	struct msg m;
 
+	cfg.is_late = f->is_late;
 	cell_store_close(f->cells);
 	cell_fault_tear(f->disk);
 	CHECK_OK(cell_store_open(&cfg, &f->cells, &m));
 	engine_use_cells(f->fx.engine, f->cells);
+	if (f->is_late)
+		cell_store_allow_puts(f->cells);
 	CHECK_OK(cell_store_start(f->cells, &m));
 	cell_store_tend(f->cells, GROWTH, CELL_TRIM_NONE);
 }

@@ -11,6 +11,7 @@ struct engine_cells_fixture {
 	struct cell_fault *disk;
 	struct cell_store *cells;
 	struct engine_group *g; /* group 1 */
+	bool is_late;		/* from the next ecf_crash() on */
 };
 
 void ecf_open(struct engine_cells_fixture *f);

@@ -36,6 +36,16 @@ static void write_cells(struct work_item *w)
 	cell_set_unref(set);
 }
 
+/* The engine writes late cells itself. A transfer must not outrun the disk: flushes would take long,
+ * and the kernel would stall the apply thread. */
+static void await_disk(struct work_item *w)
+{
+	const struct kv_node *n = container_of(w, struct chunk_cells, work)->node;
+
+	if (kv__cells_stats(n).unsynced * CELL_SIZE >= n->cfg.flush_bytes)
+		cell_sync_puts(n->cells.store);
+}
+
 static void chunk_staged(struct kv_job *job)
 {
 	struct chunk_cells *c = job->ctx;
@@ -72,6 +82,8 @@ void kv__cells_stage(struct kv_node *n, struct kv_job *job)
 		kv__node_schedule(n, job);
 		return;
 	}
+	if (cell_store_is_late(n->cells.store))
+		c.work.run = await_disk;
 	kept = mem_must_dup(&c, sizeof(c));
 	work_queue_push(n->cells.writer, &kept->work);
 }

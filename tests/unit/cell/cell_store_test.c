@@ -72,7 +72,7 @@ static struct cell_set *take(void)
 		offsets[i] = i * CELL_SIZE;
 	}
 	return cell_set_new(store,
-			    &(struct cell_source){(void *)bytes, offsets, BLOCKS, NULL, NULL});
+			    &(struct cell_source){(void *)bytes, offsets, BLOCKS, NULL, NULL, NULL});
 }
 
 static void put(struct cell_ref refs[BLOCKS])
@@ -570,7 +570,8 @@ static void searches_pass_over_files_that_have_nothing_to_give(void)
 
 static void a_transfer_waits_for_the_cells_that_fit(void)
 {
-	struct cell_source from = {(void *)bytes, (uint32_t[]){0, CELL_SIZE}, 2, NULL, NULL};
+	struct cell_source from = {
+		.bytes = (void *)bytes, .offsets = (uint32_t[]){0, CELL_SIZE}, .count = 2};
 	struct cell_set *set;
 
 	cell_store_close(store);

@@ -195,7 +195,7 @@ static void end(void)
 static void append(uint32_t group, bool replaces)
 {
 	uint8_t *tail = tail_of(++w.ballot);
-	struct cell_source from = {tail, offsets, BLOCKS, mem_free, tail};
+	struct cell_source from = {tail, offsets, BLOCKS, mem_free, tail, NULL};
 	struct wal_record r = {.type = WAL_ENTRY,
 			       .group = group,
 			       .ballot = w.ballot,

@@ -28,6 +28,53 @@ SIM_WRAP(bool, cell_claim, (struct cell_store * s, const void *bytes, struct cel
 	return claimed;
 }
 
+SIM_WRAP(bool, cell_put,
+	 (struct cell_store * s, struct slice key, const void *bytes, struct cell_ref *out))
+{
+	bool is_put = __real_cell_put(s, key, bytes, out);
+
+	if (is_put)
+		sim_fault_note(SIM_FAULT_CELL_KEPT);
+	return is_put;
+}
+
+/* Each start draws anew, so a late store also replays a log with cells. */
+static bool draw_late(void)
+{
+	static const uint32_t ppm[] = {0, 0, 500000, 1000000};
+	static const uint32_t *of_run;
+
+	if (of_run == NULL)
+		of_run = &ppm[sim_below(4)];
+	return sim_chance(*of_run);
+}
+
+/* A late store grows without its thread, because the judges let no thread wait within an entry. */
+SIM_WRAP(int, cell_store_open, (const struct cell_config *cfg, struct cell_store **out, struct msg *m))
+{
+	struct cell_config own = *cfg;
+	int err;
+
+	own.is_late = own.inline_io = sim_draws(SIM_GEN_LATE_CELLS) && draw_late();
+	sim_disk_set_late(own.device, own.is_late);
+	err = __real_cell_store_open(&own, out, m);
+	if (!err && !sim_draws(SIM_GEN_LATE_CELLS))
+		(*out)->wide_run = CELL_LONG_RUN;
+	return err;
+}
+
+/* The loads write no large files, so most blocks pretend to extend one of three. */
+SIM_WRAP(struct cell_origin, cell_origin_of, (struct slice key))
+{
+	static uint64_t blocks[4];
+	uint64_t file;
+
+	if (!sim_draws(SIM_GEN_LATE_CELLS))
+		return (struct cell_origin){0};
+	file = sim_below(4);
+	return file ? (struct cell_origin){file, 32 + blocks[file]++ % 64} : __real_cell_origin_of(key);
+}
+
 /* Earlier generations keep their schedules: their transfers and shard moves get no cells. */
 SIM_WRAP(uint32_t, engine_chunk_blocks, (struct slice chunk, uint32_t *offsets, uint32_t max))
 {
@@ -48,7 +95,8 @@ SIM_WRAP(void, engine__staged_put, (struct engine_group * g, struct engine_pos p
 	if (g->cells.staged_count == before)
 		return;
 	sim_fault_note(SIM_FAULT_CELL_STAGED);
-	if (!sim_disk_has_cell(g->engine->cells->device, &last_claimed))
+	if (!cell_store_is_late(g->engine->cells) &&
+	    !sim_disk_has_cell(g->engine->cells->device, &last_claimed))
 		sim_violation("a staged key refers to a cell that lacks its bytes");
 }
 

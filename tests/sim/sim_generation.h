@@ -21,7 +21,8 @@
 	X(TURNS, "turns of appends")                                                               \
 	X(GUARDED, "the load whose lock guards other files, forks")                                \
 	X(LOG_ROT, "rot in the log of a running node")                                             \
-	X(LOCK_DEFERRALS, "deferred expiry for holders of locks")
+	X(LOCK_DEFERRALS, "deferred expiry for holders of locks")                                  \
+	X(LATE_CELLS, "extents, late cells")
 
 enum sim_generation {
 	SIM_GEN_NONE,

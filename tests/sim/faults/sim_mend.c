@@ -63,10 +63,10 @@ SIM_WRAP(int, cell_read,
 	if (!sim_engine__ignores_rot)
 		return __real_cell_read(s, reads, count, from_disk);
 	for (const struct cell_read *r = reads; r < reads + count; r++) {
-		uint8_t *to = memcpy(
-			r->to, cell_fault_bytes(sim_self()->machine->disk->cells, r->ref.cell),
-			CELL_SIZE);
+		uint8_t *to = r->to;
 
+		if (s->device->ops->read(s->device, r->ref.cell, &r->to, 1, true) != 0)
+			sim_violation("a key refers to a missing block file");
 		to[ROT_AT] ^= crc32c(0, to, CELL_SIZE) != r->ref.crc;
 		blind |= crc32c(0, to, CELL_SIZE) != r->ref.crc;
 	}
@@ -85,11 +85,16 @@ static bool true_checksum(struct engine_group *g, uint32_t *out)
 	return !err && !blind;
 }
 
+static uint64_t drop_count(const struct engine_group *g)
+{
+	return g->engine->cells ? g->engine->cells->clock : 0;
+}
+
 SIM_WRAP(int, engine_mend_take,
 	 (struct engine_group * g, const struct engine_key *key, uint64_t epoch,
 	  const struct engine_value *v))
 {
-	uint64_t slot = engine_applied(g), cells = g->cells.count;
+	uint64_t slot = engine_applied(g), drops = drop_count(g);
 	uint32_t before, after;
 	bool known = true_checksum(g, &before);
 	int err = __real_engine_mend_take(g, key, epoch, v);
@@ -100,8 +105,8 @@ SIM_WRAP(int, engine_mend_take,
 	if (err)
 		sim_tally.feats[SIM_FEAT_MENDS_REFUSED]++;
 	else
-		sim_tally.feats[g->cells.count < cells ? SIM_FEAT_CELLS_MENDED
-						       : SIM_FEAT_BLOBS_MENDED]++;
+		sim_tally.feats[drop_count(g) > drops ? SIM_FEAT_CELLS_MENDED
+						      : SIM_FEAT_BLOBS_MENDED]++;
 	sim_tally.feats[SIM_FEAT_MENDS_ACROSS] += !err && v->to != slot;
 	return err;
 }

@@ -171,6 +171,7 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(CELL_ROT, "cells damaged")                                                               \
 	X(CELL_KEPT, "blocks kept in their cells")                                                 \
 	X(CELL_STAGED, "blocks of transfers staged in cells")                                      \
+	X(CELL_TORN, "power cuts with unsynced late cells")                                        \
 	X(CELL_WRITTEN, "blocks written to cells")                                                 \
 	X(FINDING, "replicas reported as damaged")                                                 \
 	X(SLOW_DISK, "disks slow for a while")                                                     \

@@ -216,6 +216,8 @@ void sim_disk_crash(struct sim_disk *d)
 			op_apply(d, op);
 		op_free(d, op);
 	}
+	if (d->cells != NULL && d->cells->puts > d->cells->synced_puts)
+		sim_fault_note(SIM_FAULT_CELL_TORN);
 	if (d->cells != NULL)
 		cell_fault_tear(d->cells);
 	d->locked = d->has_failed = false;

@@ -60,6 +60,7 @@ bool sim_disk_rot_cell(struct sim_disk *d, uint32_t cell); /* false: it was neve
 const char *sim_disk_audit_cells(struct sim_disk *d, uint64_t *keys);
 struct cell_device;
 struct cell_ref;
+void sim_disk_set_late(struct cell_device *device, bool is_late); /* at each start */
 bool sim_disk_has_cell(struct cell_device *device, const struct cell_ref *ref); /* synced */
 
 /* Something outside takes all free bytes but @room, until `capacity` is 0 again. */

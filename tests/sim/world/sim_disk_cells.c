@@ -13,7 +13,8 @@ static int on_step(void *ctx, enum cell_step step, uint32_t count)
 {
 	struct sim_disk *d = ctx;
 
-	sim_disk__wait(d, 1);
+	if (!d->has_late_cells || step == CELL_STEP_SYNC) /* no thread may wait within an entry */
+		sim_disk__wait(d, 1);
 	for (uint32_t i = 0; step == CELL_STEP_WRITE && i < count; i++)
 		sim_fault_note(SIM_FAULT_CELL_WRITTEN);
 	if (step == CELL_STEP_BACK)
@@ -54,6 +55,15 @@ bool sim_disk_rot_cell(struct sim_disk *d, uint32_t cell)
 	sim_fault_note(SIM_FAULT_CELL_ROT);
 	sim_trace("disk %s: cell %u rots", sim_disk_name(d), cell);
 	return true;
+}
+
+void sim_disk_set_late(struct cell_device *device, bool is_late)
+{
+	struct sim_disk *d = container_of(device, struct cell_fault, device)->ctx;
+
+	if (d->has_late_cells && !TAILQ_EMPTY(&d->batches)) /* of a stop without a flush */
+		sim_engine__settle(d);
+	d->has_late_cells = is_late;
 }
 
 bool sim_disk_has_cell(struct cell_device *device, const struct cell_ref *ref)

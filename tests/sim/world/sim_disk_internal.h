@@ -111,6 +111,8 @@ struct sim_disk {
 	struct sim_files files;
 	struct cell_fault *cells; /* or NULL */
 	bool has_rotten_cells;
+	bool has_late_cells;
+	uint64_t last_flushable; /* later batches have not begun their way into a table */
 	struct sim_smalls smalls;
 	struct sim_ops ops;
 	struct sim_pasts pasts;

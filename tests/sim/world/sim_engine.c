@@ -7,7 +7,7 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/engine/engine_internal.h"
+#include "kv/engine/engine_cells.h"
 #include "tests/sim/world/sim_disk_internal.h"
 
 #define STARVED_NS (20 * NS_PER_MS) /* between two looks for free space */
@@ -276,12 +276,24 @@ static void take_node(void *ctx, struct engine_node *node)
 	engine_node_free(node);
 }
 
+/* As RocksDB's hook does, before the batches up to @number go into tables. */
+static void sync_cells(struct sim_disk *d, uint64_t number)
+{
+	engine__cells_sync(&d->engine->base);
+	if (number > d->last_flushable)
+		d->last_flushable = number;
+}
+
 /* RocksDB's own flush, when its memory is used up. The process learns of it at its next one. */
 static void flush_by_itself(struct sim_disk *d)
 {
-	if (d->faults.auto_flush_ppm > 0 && sim_chance(d->faults.auto_flush_ppm) &&
-	    sim_disk__fits(d, d->batch_bytes))
-		sim_engine__fold(d, d->batch_number);
+	uint64_t number = d->batch_number;
+
+	if (d->faults.auto_flush_ppm == 0 || !sim_chance(d->faults.auto_flush_ppm))
+		return;
+	sync_cells(d, number);
+	if (sim_disk__fits(d, d->batch_bytes))
+		sim_engine__fold(d, number);
 }
 
 /* The batch stores the decision of a patch, or removes it. */
@@ -340,6 +352,7 @@ static int flush_locked(struct sim_engine *se)
 	if (!se->dirty)
 		return 0;
 	se->dirty = false;
+	sync_cells(d, number);
 	sim_disk__wait(d, 10);
 	err = sim_disk__fails(d, "a flush") ? ERR_IO : await_space(se, number);
 	if (err) {

@@ -156,6 +156,11 @@ static uint64_t survivors(uint64_t count)
 	return sim_below(2) == 0 ? 0 : sim_below(count + 1);
 }
 
+static bool may_survive(struct sim_disk *d, const struct sim_batch *b)
+{
+	return sim_disk__fits(d, b->bytes) && (!d->has_late_cells || b->number <= d->last_flushable);
+}
+
 void sim_engine__settle(struct sim_disk *d)
 {
 	struct sim_batch *b;
@@ -167,7 +172,7 @@ void sim_engine__settle(struct sim_disk *d)
 		count++;
 	keep = count > 0 ? survivors(count) : 0;
 	lost = count - keep;
-	for (; keep > 0 && sim_disk__fits(d, TAILQ_FIRST(&d->batches)->bytes); keep--)
+	for (; keep > 0 && may_survive(d, TAILQ_FIRST(&d->batches)); keep--)
 		fold_batch(d, TAILQ_FIRST(&d->batches));
 	lost += keep;
 	while ((b = TAILQ_FIRST(&d->batches)) != NULL) {

@@ -6,7 +6,8 @@
 #include "base/logger.h"
 #include "cell/cell_internal.h"
 
-#define PUT_TRIES 8u /* while somebody removes the files */
+#define PUT_TRIES    8u	   /* while somebody removes the files */
+#define UNSYNCED_MAX 4096u /* cells; a hard disk writes them in about a second */
 
 bool cell_store_is_late(const struct cell_store *s)
 {
@@ -28,6 +29,24 @@ static bool await_cell(struct cell_store *s)
 	while (!s->stop && s->wanted && cell__usable(s) == 0)
 		pthread_cond_wait(&s->grown, &s->lock);
 	return !s->stop && cell__usable(s) > 0;
+}
+
+/* The page cache hides a slow or hung disk. A leader would go on until its log is full. */
+static void await_disk(struct cell_store *s)
+{
+	bool is_behind;
+
+	if (s->totals.unsynced < UNSYNCED_MAX)
+		return;
+	cell__unlock(s);
+	pthread_mutex_lock(&s->write_lock); /* a running sync may be enough */
+	cell__lock(s);
+	is_behind = s->totals.unsynced >= UNSYNCED_MAX;
+	cell__unlock(s);
+	pthread_mutex_unlock(&s->write_lock);
+	if (is_behind)
+		cell_sync_puts(s);
+	cell__lock(s);
 }
 
 static bool write_block(struct cell_store *s, uint32_t cell, const void *bytes)
@@ -57,6 +76,7 @@ bool cell_put(struct cell_store *s, struct slice key, const void *bytes, struct 
 		return false;
 	origin = cell_origin_of(key);
 	cell__lock(s);
+	await_disk(s);
 	if (!await_cell(s)) {
 		cell__unlock(s);
 		return false;

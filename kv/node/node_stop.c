@@ -66,6 +66,8 @@ static void close_all(struct kv_node *n)
 	if (n->apply.worker)
 		kv__apply_stop(n);
 	work_queue_free(n->apply.worker);
+	if (cell_store_is_late(n->cells.store))
+		cell_store_stop(n->cells.store);
 	kv__readers_stop(n);
 	work_queue_free(n->back);
 	n->apply.worker = n->back = NULL;
@@ -77,7 +79,9 @@ static void close_all(struct kv_node *n)
 	write_peers(n);
 	kv__peers_free(n);
 	kv__groups_free(n);
-	if (n->engine && engine_unflushed_bytes(n->engine) > 0)
+	/* After a failed start, the replay has got no late cells. The next one will. */
+	if (n->engine && engine_unflushed_bytes(n->engine) > 0 &&
+	    (n->online || !cell_store_is_late(n->cells.store)))
 		(void)engine_flush(n->engine); /* else the log has it */
 	if (n->wal)
 		wal_submit(n->wal);

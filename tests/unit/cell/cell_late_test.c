@@ -150,9 +150,11 @@ static void an_aged_store_grows_extents_while_it_is_trimmed(void)
 	CHECK_TRUE(store->extents >= 5);
 }
 
-static void only_a_tight_disk_gets_short_runs_back(void)
+static void only_a_tight_shared_disk_gets_short_runs_back(void)
 {
 	age();
+	cell_store_tend(store, 0, CELL_TRIM_IDLE);
+	store->is_late = false;
 	for (unsigned i = 0; i < 2; i++)
 		cell_store_tend(store, UINT64_MAX, CELL_TRIM_IDLE);
 	CHECK_U64_EQ(figures().free, 48 * MIB);
@@ -260,6 +262,14 @@ static void only_a_put_without_space_may_fail(void)
 	CHECK_TRUE(put_and_sync_end_the_process());
 }
 
+static void puts_do_not_outrun_the_disk(void)
+{
+	for (unsigned i = 0; i <= 128 * MIB; i++)
+		release(put(1, 0).cell);
+	CHECK_U64_EQ(figures().syncs, 1);
+	CHECK_U64_EQ(figures().unsynced, 1);
+}
+
 static void *put_many(void *count)
 {
 	struct cell_ref ref;
@@ -360,12 +370,13 @@ static const struct check_test tests[] = {
 	TEST(files_in_a_row_leave_no_gaps),
 	TEST(later_files_use_the_rests_of_extents),
 	TEST(an_aged_store_grows_extents_while_it_is_trimmed),
-	TEST(only_a_tight_disk_gets_short_runs_back),
+	TEST(only_a_tight_shared_disk_gets_short_runs_back),
 	TEST(random_overwrites_get_no_extents),
 	TEST(a_full_disk_uses_the_extents_of_other_files),
 	TEST(a_freeze_ends_extents),
 	TEST(the_log_syncs_each_file_once),
 	TEST(only_a_put_without_space_may_fail),
+	TEST(puts_do_not_outrun_the_disk),
 	TEST(puts_wait_for_the_start_and_for_growth),
 	TEST(a_directory_syncs_each_put),
 };

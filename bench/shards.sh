@@ -11,7 +11,7 @@ shards_px() {
 		die "paxfs $* failed: $(tail -n 1 "$T/px.err")"
 }
 shards_up() {
-	PAXFS_GROUPS=3 peer_up paxfs
+	PAXFS_GROUPS=3 PAXFS_OPTIONS=nospread peer_up paxfs # files must lie in the shard of their directory
 	shards_px balance --off >/dev/null
 }
 shards_down() { # ends the writers

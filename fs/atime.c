@@ -2,6 +2,7 @@
  * one transaction. A time that utimens has set after a read is never overwritten by that read: the
  * inode tells when it was last set, and what is remembered counts only while that has not changed. */
 #include "fs/data/append_turn.h"
+#include "fs/names/spread.h"
 
 #define FLUSH_NS  (5 * NS_PER_S)
 #define DAY_NS	  (24 * 3600 * (int64_t)NS_PER_S)
@@ -54,14 +55,21 @@ int64_t fs__atime_shown(const struct fs *fs, fs_ino ino, const struct fs_inode *
 
 /* ---- writing ---- */
 
-/* Takes up to BATCH_MAX of one place, which is one group as a rule. */
+/* Spread files seldom share a place. But a write to several places would end the mount's claims. */
+static uint32_t batch_of(const struct fs *fs, fs_ino ino)
+{
+	return fs->b.probe && !fs_is_claimed(fs, ino) ? fs__group_at(fs, fs__place(ino))
+						      : GROUPS_MAX + fs__place(ino);
+}
+
+/* Takes up to BATCH_MAX of one group. */
 static uint32_t take_batch(struct fs *fs, struct fs_atime *batch)
 {
 	struct fs_atime *p, *next;
-	uint32_t n = 0;
+	uint32_t n = 0, first = fs->atime.pending ? batch_of(fs, fs->atime.pending->ino) : 0;
 
 	HASH_ITER(hh, fs->atime.pending, p, next) {
-		if (n > 0 && fs__place(p->ino) != fs__place(batch[0].ino))
+		if (batch_of(fs, p->ino) != first)
 			continue;
 		if (n == BATCH_MAX)
 			break;

@@ -1,6 +1,7 @@
 /* The file system's backend over the routing client. */
 #include "fs/claim/claim.h"
 #include "kv/kv.h"
+#include "kv/places.h"
 
 static void range(void *ctx, struct slice from, struct slice *end)
 {
@@ -50,6 +51,16 @@ static int space(void *ctx, uint64_t *total, uint64_t *free, uint64_t *least)
 	return err;
 }
 
+static int probe(void *ctx, uint32_t group, kv_claim_fn *fn, void *arg)
+{
+	return kv_client_claims(ctx, group, fn, arg);
+}
+
+static int weigh(void *ctx, uint16_t place, uint64_t *bytes)
+{
+	return kv_client_weigh(ctx, place, bytes);
+}
+
 static int confirm(void *ctx)
 {
 	return kv_client_session_confirm(ctx);
@@ -87,6 +98,8 @@ void fs_backend_kv(struct fs_backend *b, struct kv_client *c, struct env *env,
 				 .is_sure = is_sure,
 				 .on_session = on_session,
 				 .space = space,
+				 .probe = probe,
+				 .weigh = weigh,
 				 .session_lost = session_lost,
 				 .ctx = c,
 				 .client = c,

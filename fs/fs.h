@@ -45,6 +45,10 @@ struct fs_backend {
 	uint32_t (*group_of)(void *ctx, struct slice key);
 	/* Bytes: in all, free, and free in the fullest place. From a fiber. NULL: without end. */
 	int (*space)(void *ctx, uint64_t *total, uint64_t *free, uint64_t *least);
+	/* kv_client_claims and kv_client_weigh. Both NULL: no file spreads, and no call expects any. */
+	int (*probe)(void *ctx, uint32_t group,
+		     void (*claim)(void *arg, const struct txn_claim *k, bool wanted), void *arg);
+	int (*weigh)(void *ctx, uint16_t place, uint64_t *bytes);
 	/* Blocks the fiber until the version of @key is not @version (0: absent), and puts it into
 	 * *now; or until @wait_ns passed (ERR_TIMEOUT). See kv_client_watch. */
 	int (*watch)(void *ctx, struct slice key, uint64_t version, uint64_t wait_ns, uint64_t *now);
@@ -123,6 +127,8 @@ struct fs_options {
 	bool frozen;   /* the backend never changes, so hints answer without a request */
 	bool atime; /* default: relatime */
 	bool noatime;
+	bool no_spread;	 /* each new file lies with its directory (names/SPREAD.md) */
+	bool spread_all; /* without no_spread: each new regular file gets a place of its own */
 	bool keep_found; /* an inode stays usable for a moment after a lookup, even without a name */
 	bool keep_locks; /* decide alone about locks of inodes that no other mount locks */
 	bool cache_close; /* changes of open files gather here: see "pending changes" below */

@@ -89,6 +89,7 @@ struct fs_node {
 	bool pinned;	/* see fs_pin; it has a reference */
 	struct fs_inode seen; /* last record seen; a hint */
 	uint64_t looks; /* how often it was seen, and not just supposed to be so after a write */
+	uint64_t filled;		   /* bytes that fs__spread_wrote has counted */
 	uint64_t writes;		   /* see fs_writes_here */
 	uint64_t marked_id, marked_stripe; /* its bit in S is known to be set */
 	uint64_t turn, turn_ns;		   /* the last turn that a call waited for, and since when */
@@ -162,6 +163,8 @@ struct fs {
 	struct block_cache cache; /* by inode, tagged with the data version */
 	struct fs_block_count *counts; /* NULL: none yet */
 	struct fiber_cond counted;
+	struct fs_spread *spread;	    /* spread.c; NULL: none yet */
+	struct fs_lease_ahead *lease_ahead; /* lease_ahead.c; NULL: none yet */
 	struct fs_gauge *gauges;       /* volume.c; NULL: none yet */
 	struct {
 		struct fs_statfs last;
@@ -631,6 +634,7 @@ struct fs_make {
 	uint32_t mode;
 	uint64_t rdev;
 	struct slice target;
+	const uint64_t *size; /* that a regular file will reach; NULL: unknown */
 	bool lenient; /* no kernel has checked permissions */
 	fs_ino ino;   /* 0: it takes a new number */
 };

@@ -1,6 +1,7 @@
 /* Execution of one call's mini-transaction, retries and waiting. */
 #include "base/trace.h"
 #include "base/u64.h"
+#include "fs/names/spread.h"
 #include "fs/quota.h"
 
 #define BACKOFF_FREE  3u /* conflicts before the first wait */
@@ -51,6 +52,7 @@ static int exec(struct fs_op *op)
 {
 	struct fs *fs = op->fs;
 	uint64_t epoch = fs->epoch;
+	struct txn_large large = {.m = &op->m, .hot = op->m.mut_count};
 	struct fs_node *n;
 	int err;
 
@@ -64,7 +66,7 @@ static int exec(struct fs_op *op)
 	if (op->session && op->session != fs->b.session)
 		return ERR_SESSION;
 	fs->stats.requests++;
-	err = fs__exec_within_quota(op, NULL);
+	err = fs__exec_within_quota(op, op->m.large ? &large : NULL);
 	n = !err && op->written ? fs__node_find(fs, op->written) : NULL;
 	if (n)
 		n->writes++;
@@ -76,8 +78,10 @@ static int exec(struct fs_op *op)
 		err = ERR_ABORTED; /* nothing was done: built anew, under the present session */
 	if (err == ERR_CONDITION)
 		fs->stats.conflicts++;
-	if (err == ERR_NOSPACE)
+	if (err == ERR_NOSPACE) {
 		fs__space_refused(fs);
+		fs__spread_no_space(fs, &op->m);
+	}
 	return err;
 }
 

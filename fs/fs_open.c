@@ -2,6 +2,7 @@
 #include "base/bytes.h"
 #include "fs/claim/claim.h"
 #include "fs/hold/hold.h"
+#include "fs/names/spread.h"
 #include "fs/pending/pending.h"
 #include "fs/lock/lock_internal.h"
 #include "fs/data/read_ahead.h"
@@ -219,6 +220,8 @@ static void fs_free(struct fs *fs)
 	block_cache_clear(&fs->cache);
 	mem_free(fs->counts);
 	mem_free(fs->gauges);
+	mem_free(fs->lease_ahead);
+	fs__spread_free(fs);
 	mem_free(fs->pending.losses);
 	mem_free(fs);
 }

@@ -30,6 +30,7 @@ struct mount_options {
 	bool no_prune;	     /* ... as on kernels before 6.18 */
 	bool no_direct_mmap; /* as on kernels before 6.6: no FUSE_DIRECT_IO_ALLOW_MMAP */
 	bool no_lease;
+	bool no_spread, spread_all; /* as in struct fs_options */
 	bool exported; /* by an NFS or SMB server: shows only published snapshots, by their time */
 	uint32_t lease_cache_mib;	     /* memory for names and attributes under leases */
 	uint64_t entry_timeout_ns, attr_timeout_ns; /* the kernel keeps them so long, true or not */

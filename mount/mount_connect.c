@@ -90,6 +90,8 @@ int mount__connect(struct mount *mt, bool session)
 			       .read_ahead_bytes = (uint64_t)mt->cfg->options->read_ahead_mib << 20,
 			       .cache_bytes = (uint64_t)mt->cfg->options->data_cache_mib << 20,
 			       .read_only = mt->cfg->options->read_only,
+			       .no_spread = mt->cfg->options->no_spread,
+			       .spread_all = mt->cfg->options->spread_all,
 			       .noatime = mt->cfg->options->noatime,
 			       .atime = mt->cfg->options->strictatime,
 			       .keep_found = true,

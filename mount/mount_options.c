@@ -96,6 +96,8 @@ static const struct flag flags[] = {
 	FLAG("nodirectmmap", no_direct_mmap, true),
 	FLAG("lease", no_lease, false),
 	FLAG("nolease", no_lease, true),
+	FLAG("nospread", no_spread, true),
+	FLAG("spreadall", spread_all, true),
 	FLAG("export", exported, true),
 	FLAG("idmap", idmap, true),
 	FLAG("debug", debug, true),
@@ -330,6 +332,8 @@ int mount_options_parse(struct mount_options *o, const char *list, struct msg *m
 	o->lock_deferral_ns = o->has_session_timeout || o->deferral_ns ? 0 : DEFERRAL_NS;
 	if (!err && o->cache_fsync && o->no_lease)
 		return msg_set(m, ERR_USAGE, "option cache=fsync needs leases: leave out nolease");
+	if (!err && o->no_spread && o->spread_all)
+		return msg_set(m, ERR_USAGE, "options nospread and spreadall exclude each other");
 	if (!err && o->exported && o->idmap)
 		return msg_set(m, ERR_USAGE,
 			       "option idmap hides the users of an NFS server: use another mount for "

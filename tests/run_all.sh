@@ -80,6 +80,7 @@ on_mounts() {
 		lane_add mounts suites-close env MOUNT_OPTIONS=cache=close "${make_part[@]}" suites-quick SUITES=editor
 		lane_add mounts posix-fsync env MOUNT_OPTIONS=cache=fsync "${make_part[@]}" test-posix
 		lane_add mounts suites-fsync env MOUNT_OPTIONS=cache=fsync "${make_part[@]}" suites-quick SUITES=editor
+		lane_add mounts posix-spread env MOUNT_OPTIONS=spreadall "${make_part[@]}" test-posix
 		lane_add mounts tsan-mounts "${make_part[@]}" tsan-mounts
 		lane_add system system env NEMESIS_SEED="${NEMESIS_SEED:-1}" "${make_part[@]}" test-system
 	else

@@ -274,12 +274,14 @@ uint16_t fs__claims_place(const struct fs *fs, uint64_t counter, fs_ino parent, 
 
 	if (!c || c->stopped)
 		return usual;
-	if (S_ISREG(mode) && usual == 0) {
-		c->root_file = fs__place_hash(counter, 0);
+	if (S_ISREG(mode) && fs__place(parent) == 0) {
+		c->root_file = usual ? usual : fs__place_hash(counter, 0);
 		return c->root_file;
 	}
 	if (!is_held(c, fs__place(parent)))
 		return usual;
+	if (S_ISREG(mode)) /* so that a spread file, too, needs no fetch */
+		claim__take(claim__place(c, usual));
 	c->home.inodes++;
 	return S_ISDIR(mode) ? directory_place(c, fs__place(parent), usual) : usual;
 }

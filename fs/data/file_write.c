@@ -2,6 +2,7 @@
 #include "base/u64.h"
 #include "fs/claim/claim.h"
 #include "fs/data/append_turn.h"
+#include "fs/names/spread.h"
 #include "fs/pending/pending.h"
 #include "fs/quota.h"
 
@@ -338,7 +339,7 @@ static int write_range(struct fs_file *f, uint64_t epoch, uint64_t offset, struc
 	}
 	while (data.len > 0) {
 		size_t n = data.len < WRITE_SIZE_MAX ? data.len : WRITE_SIZE_MAX;
-		uint64_t from = at;
+		uint64_t from = at, size = f->node->seen.size;
 		bool pending = false;
 		int err = fs__pending_write(f, epoch, at, slice_of(data.p, n), how, &pending);
 
@@ -348,6 +349,7 @@ static int write_range(struct fs_file *f, uint64_t epoch, uint64_t offset, struc
 			err = write_piece(f, epoch, at, slice_of(data.p, n), how, &at);
 		if (err)
 			return err;
+		fs__spread_wrote(f->fs, f->node, size, how->within ? from : at - n, at);
 		if (how->within && at - from < n)
 			break; /* the end */
 		data = slice_of(data.p + n, data.len - n);

@@ -1,5 +1,6 @@
 /* Files that begin as orphans, and may get a name (README.md, "Temporary files"). */
 #include "fs/hold/hold.h"
+#include "fs/names/spread.h"
 #include "fs/rights/acl.h"
 #include "kv/layout.h"
 
@@ -64,17 +65,17 @@ int fs_tmpfile(struct fs *fs, const struct fs_cred *cred, fs_ino parent, uint32_
 	struct fs_make q = {.cred = cred, .parent = parent, .mode = S_IFREG | (mode & 07777)};
 	struct fs_parent p = {.ino = parent, .strict = true};
 	struct fs_inode rec = {0};
-	uint64_t counter = 0;
 	int err = FS_READ_ONLY_CHECK(fs);
 
 	if (!err)
 		err = fs__parent_known(fs, &p);
 	if (!err)
-		err = fs__ino_beside(fs, parent, &counter);
+		err = fs__number_new(fs, &q);
 	if (err)
 		return err;
-	q.ino = fs__new_number(fs, counter, parent, q.mode);
 	err = make(fs, &q, &p, &rec);
+	if (fs__number_again(fs, &q, &err))
+		err = make(fs, &q, &p, &rec);
 	if (err)
 		return err;
 	fs_pin(fs, q.ino);

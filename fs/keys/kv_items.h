@@ -43,6 +43,8 @@ struct kv_one {
 	bool not_now;	      /* the victim is not deleted with its name */
 	uint64_t fresh;	      /* counter value in hand for a new inode or data id */
 	uint64_t staged;      /* data id under which `data` is stored already */
+	bool is_placed;	      /* `away` is decided */
+	uint16_t away;	      /* the place of a new file; 0: that of its directory */
 	uint64_t old_data;    /* to reap after it */
 	uint32_t parent_cond, free_cond;
 };
@@ -52,6 +54,7 @@ struct kv_set {
 	struct fs_actor *by;
 	const struct fs_cred *cred;
 	bool make_parents;
+	bool is_wide;  /* the change reaches too many groups for one request */
 	bool contents; /* a look brings values */
 	struct kv_one *ones; /* owned */
 	uint32_t count;
@@ -73,6 +76,8 @@ int fs__kv_change(struct kv_set *s);
 int fs__kv_prepare_put(struct kv_set *s, uint32_t i);
 int fs__kv_add_put(struct fs_op *op, struct kv_set *s, uint32_t i);
 void fs__kv_put_done(struct kv_set *s, struct kv_one *one);
+/* After ERR_NOSPACE. True: spread files have returned to their directories, for another try. */
+bool fs__kv_unspread(struct kv_set *s);
 
 /* The calls of fs.h, for an actor. */
 int fs__kv_get(struct fs_actor *by, struct slice path, uint64_t part, struct fs_answer *a);

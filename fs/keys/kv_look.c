@@ -1,7 +1,9 @@
 /* Looking at several paths at once: names, inodes and contents from one state of the store. */
+#include "base/u64.h"
 #include "fs/keys/kv_items.h"
 
 #define GUESSED_BLOCKS 4u /* read along before anything is known of the file */
+#define PART_ITEMS     (TXN_GROUPS_MAX / 3) /* name, inode and data may each have a group */
 #define LOOKS_MAX      64u /* knowledge grows with each; symlinks and renames take a few */
 
 int fs__kv_begin(struct kv_set *s, struct fs_actor *by, uint32_t count)
@@ -285,12 +287,12 @@ static int check_sizes(struct kv_set *s)
 	return 0;
 }
 
-static int look_once(struct kv_set *s, struct fs_op *op)
+static int look_at(struct kv_set *s, struct fs_op *op, uint32_t from, uint32_t to)
 {
 	int result = 0, err;
 
 	fs__op_reset(op);
-	for (uint32_t i = 0; i < s->count; i++)
+	for (uint32_t i = from; i < to; i++)
 		if (lookable(&s->ones[i]))
 			add_reads(op, &s->ones[i], s->contents);
 	if (op->m.read_count == 0)
@@ -298,7 +300,7 @@ static int look_once(struct kv_set *s, struct fs_op *op)
 	err = fs__op_read(op);
 	if (err)
 		return err;
-	for (uint32_t i = 0; i < s->count; i++) {
+	for (uint32_t i = from; i < to; i++) {
 		if (!lookable(&s->ones[i]))
 			continue;
 		err = take(s, op, &s->ones[i]);
@@ -311,6 +313,53 @@ static int look_once(struct kv_set *s, struct fs_op *op)
 	}
 	err = check_sizes(s);
 	return err ? err : result;
+}
+
+/* Puts the versions of each item's name and inode into @seen. False: it had other ones. */
+static bool is_unchanged(const struct kv_set *s, uint64_t seen[KV_ITEMS_MAX][2])
+{
+	bool same = true;
+
+	for (uint32_t i = 0; i < s->count; i++) {
+		const struct kv_one *one = &s->ones[i];
+		uint64_t name = one->n.present ? one->n.version : 0;
+		uint64_t inode = one->n.present ? one->version : 0;
+
+		same = same && seen[i][0] == name && seen[i][1] == inode;
+		seen[i][0] = name;
+		seen[i][1] = inode;
+	}
+	return same;
+}
+
+/* For more groups than one read can have. If two passes agree, all of it held between them. */
+static int look_in_parts(struct kv_set *s, struct fs_op *op)
+{
+	uint64_t seen[KV_ITEMS_MAX][2] = {{0}};
+	bool same = false;
+
+	for (unsigned pass = 0; pass < 2; pass++) {
+		int result = 0;
+
+		for (uint32_t i = 0; i < s->count; i += PART_ITEMS) {
+			int err = look_at(s, op, i, (uint32_t)u64_min(i + PART_ITEMS, s->count));
+
+			if (err && err != ERR_ABORTED)
+				return err;
+			result = err ? err : result;
+		}
+		if (result)
+			return result;
+		same = is_unchanged(s, seen);
+	}
+	return same ? 0 : ERR_ABORTED;
+}
+
+static int look_once(struct kv_set *s, struct fs_op *op)
+{
+	int err = look_at(s, op, 0, s->count);
+
+	return err == ERR_TOO_BIG && !op->m.err && s->count > PART_ITEMS ? look_in_parts(s, op) : err;
 }
 
 int fs__kv_look(struct kv_set *s)

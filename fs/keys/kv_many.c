@@ -120,7 +120,7 @@ static int begin_victims(struct kv_set *s)
 		if (err)
 			return err;
 		next->victim.rec = next->rec;
-		next->victim.not_now = next->not_now;
+		next->victim.not_now = next->not_now || s->is_wide; /* pieces must not overlap */
 	}
 }
 
@@ -201,8 +201,16 @@ static int why_not(struct fs_op *op, struct kv_set *s)
 
 static int exec(struct fs_op *op, struct kv_set *s)
 {
-	int err = fs__exec_by(op, s->by);
+	int err;
 
+	op->m.large = s->is_wide;
+	err = fs__exec_by(op, s->by);
+	if (err == ERR_LEVEL && s->is_wide)
+		return ERR_TOO_BIG;
+	if (err == ERR_TOO_BIG && !op->m.err && !s->is_wide && s->fs->b.executor->commit) {
+		s->is_wide = true;
+		return ERR_ABORTED;
+	}
 	if (err == ERR_CONDITION)
 		return why_not(op, s);
 	if (err == ERR_ELSEWHERE) { /* the map has changed, or a victim's keys are not in one group */
@@ -279,6 +287,8 @@ int fs__kv_change(struct kv_set *s)
 			err = stage(s);
 		if (!err)
 			err = attempt(&op, s);
+		if (err == ERR_NOSPACE && fs__kv_unspread(s))
+			continue;
 		if (err == ERR_STALE)
 			placed = false;
 		else if (!fs__err_transient(err))

@@ -1,5 +1,6 @@
 /* Putting a value: a new file, or other contents for one that is there. */
 #include "fs/keys/kv_items.h"
+#include "fs/names/spread.h"
 
 static fs_ino fresh_at(const struct kv_one *one, uint64_t number)
 {
@@ -9,6 +10,36 @@ static fs_ino fresh_at(const struct kv_one *one, uint64_t number)
 static struct slice value_of(const struct kv_one *one)
 {
 	return one->data;
+}
+
+/* ---- the place of a new file ---- */
+
+static void choose_place(struct kv_set *s, struct kv_one *one, uint64_t counter)
+{
+	uint64_t size = one->data.len;
+	uint16_t place;
+
+	if (one->n.present || one->is_placed)
+		return;
+	place = fs__spread_place(s->fs, counter, one->n.dir, &size);
+	one->away = place == fs__place(one->n.dir) ? 0 : place;
+	one->is_placed = true;
+}
+
+bool fs__kv_unspread(struct kv_set *s)
+{
+	bool any = false;
+
+	for (struct kv_one *one = s->ones; one < s->ones + s->count; one++) {
+		if (!one->away || !fs__spread_refused(s->fs, one->away, one->n.dir))
+			continue;
+		if (one->staged)
+			fs__reap_later(s->fs, one->staged, FS_REAP_STAGED);
+		one->staged = one->fresh = 0;
+		one->away = 0;
+		any = true;
+	}
+	return any;
 }
 
 /* ---- staging ---- */
@@ -51,7 +82,8 @@ int fs__kv_stage(struct kv_set *s, struct kv_one *one)
 
 	if (err)
 		return err;
-	one->staged = fs__number(fs__place(at), counter);
+	choose_place(s, one, counter);
+	one->staged = fs__number(one->away ? one->away : fs__place(at), counter);
 	fs__op_begin(&op, s->fs);
 	op.m.purpose = TXN_FOR_REAPING;
 	fs__put_reap(&op, one->staged, FS_REAP_STAGED);
@@ -117,6 +149,8 @@ int fs__kv_prepare_put(struct kv_set *s, uint32_t i)
 		err = know_dir(s, one);
 	if (!err && !one->fresh)
 		err = fs__ino_beside(s->fs, at, &one->fresh);
+	if (!err && !one->staged)
+		choose_place(s, one, one->fresh);
 	for (uint32_t j = 0; !err && j < i; j++) { /* ties made in one transaction must differ */
 		const struct fs_name *o = &s->ones[j].n;
 
@@ -147,7 +181,7 @@ static void put_blocks(struct fs_op *op, uint64_t data_id, struct slice v)
 static int add_new(struct fs_op *op, struct kv_set *s, struct kv_one *one, struct kv_one *first)
 {
 	struct fs_make q = {.cred = s->cred, .parent = one->n.dir, .mode = S_IFREG | 0666};
-	fs_ino ino = fresh_at(one, one->n.dir);
+	fs_ino ino = one->away ? fs__number(one->away, one->fresh) : fresh_at(one, one->n.dir);
 	struct fs_inode rec;
 	int err;
 

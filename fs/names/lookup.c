@@ -1,5 +1,6 @@
 /* From a name to an inode. */
 #include "fs/hold/hold.h"
+#include "fs/names/spread.h"
 #include "fs/pending/pending.h"
 
 #define IN_ORDER_MIN 4u /* steps; by chance, one lookup in 120 ends such a run */
@@ -67,8 +68,10 @@ static int lookup_once(struct fs_op *op, struct fs_name *n, struct fs_inode *rec
 		return err;
 	if (!n->present)
 		return ERR_NOT_FOUND;
-	if (fs__op_value(op, 1)->status == ERR_ELSEWHERE)
+	if (fs__op_value(op, 1)->status == ERR_ELSEWHERE) {
+		fs__lease_ahead(op->fs, n);
 		return lookup_elsewhere(op->fs, n, rec, dangling);
+	}
 	return fs__inode_decode(fs__op_value(op, 1)->value, rec);
 }
 

@@ -1,10 +1,13 @@
 /* A whole directory in memory: names in order, each with its inode. */
 #include <stdlib.h>
 
+#include "fs/names/spread.h"
 #include "fs/tree/tree_internal.h"
 
 #define COOKIE_AFTER_DOTS 2u
 #define READERS_MAX	  8u /* of inodes that lie in other groups than their names */
+#define TOGETHER_MAX	  128u	/* such inodes in one request; fewer are read one by one */
+#define WINDOW		  4096u /* entries in which a request looks for them */
 
 char *tree__path(const char *dir, const char *name)
 {
@@ -113,6 +116,53 @@ static void read_inodes(void *arg)
 	l->jobs--;
 }
 
+static bool is_unknown(const struct tree_child *c)
+{
+	return !c->rec.type && c->ino;
+}
+
+/* Reads the inode of child @first, and those of later ones in its group. */
+static int read_together(struct tree_list *l, struct fs_op *op, size_t first)
+{
+	uint32_t group = fs__group_at(op->fs, fs__place(l->children[first].ino));
+	struct tree_child *asked[TOGETHER_MAX];
+	uint32_t count = 0;
+	struct fs_key k;
+	int err;
+
+	fs__op_reset(op);
+	for (size_t i = first; i < l->count && i < first + WINDOW && count < TOGETHER_MAX; i++) {
+		struct tree_child *c = &l->children[i];
+
+		if (!is_unknown(c) || fs__group_at(op->fs, fs__place(c->ino)) != group)
+			continue;
+		fs__key_inode(&k, c->ino);
+		txn_get(&op->m, fs__key_slice(&k));
+		asked[count++] = c;
+	}
+	err = fs__op_read(op);
+	for (uint32_t i = 0; !err && i < count; i++)
+		if (fs__inode_take(op->fs, asked[i]->ino, fs__op_value(op, i), &asked[i]->rec) != 0)
+			asked[i]->rec.type = 0;
+	return err;
+}
+
+/* For a directory of spread files. read_inodes tries the rest again, and reports any failure. */
+static void read_by_groups(struct tree_list *l)
+{
+	size_t unknown = 0;
+	struct fs_op op;
+	int err = 0;
+
+	for (size_t i = 0; i < l->count; i++)
+		unknown += is_unknown(&l->children[i]);
+	fs__op_begin(&op, l->crew->fs);
+	for (size_t i = 0; unknown >= TOGETHER_MAX && !err && !l->crew->err && i < l->count; i++)
+		if (is_unknown(&l->children[i]))
+			err = read_together(l, &op, i);
+	fs__op_end(&op);
+}
+
 static void read_names(void *arg)
 {
 	struct tree_list *l = arg;
@@ -127,6 +177,7 @@ static void read_names(void *arg)
 		err = ERR_NOMEM;
 	if (!tree__fail(l->crew, err, l->path))
 		sort_children(l);
+	read_by_groups(l);
 	for (size_t i = 0; i < l->count && l->jobs < READERS_MAX; i++) {
 		if (!l->children[i].rec.type && unknown++ > 0) {
 			l->jobs++;

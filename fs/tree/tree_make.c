@@ -54,7 +54,14 @@ static int make_inode(struct node *n, fs_ino dir)
 	static const struct fs_cred root = {0};
 	struct fs *fs = n->k->crew.fs;
 	uint32_t type = n->attr.mode & S_IFMT;
+	struct fs_make q = {.cred = &root,
+			    .parent = dir,
+			    .name = n->name,
+			    .mode = type | 0600,
+			    .rdev = n->attr.rdev,
+			    .size = &n->attr.size};
 	struct fs_attr a = {.ino = dir};
+	struct fs_inode rec;
 	int err = 0;
 
 	if (n->link)
@@ -62,7 +69,7 @@ static int make_inode(struct node *n, fs_ino dir)
 	if (type == S_IFLNK)
 		err = fs_symlink(fs, &root, dir, n->name, n->target, &a);
 	else if (type != S_IFDIR)
-		err = fs_mknod(fs, &root, dir, n->name, type | 0600, n->attr.rdev, &a);
+		err = fs__make(fs, &q, &a.ino, &rec);
 	else if (n->name.len > 0)
 		err = tree__mkdir(fs, dir, n->name, tree__find_volume(n->xattrs, n->xattr_count),
 				  &a);

@@ -22,7 +22,8 @@
 	X(GUARDED, "the load whose lock guards other files, forks")                                \
 	X(LOG_ROT, "rot in the log of a running node")                                             \
 	X(LOCK_DEFERRALS, "deferred expiry for holders of locks")                                  \
-	X(LATE_CELLS, "extents, late cells")
+	X(LATE_CELLS, "extents, late cells")                                                       \
+	X(SPREAD, "files that lie away from their directories")
 
 enum sim_generation {
 	SIM_GEN_NONE,

@@ -21,6 +21,7 @@
 #include "tests/sim/workloads/sim_fs_handover.h"
 #include "tests/sim/workloads/sim_fs_locks.h"
 #include "tests/sim/workloads/sim_fsync.h"
+#include "tests/sim/workloads/sim_spread.h"
 #include "tests/sim/workloads/sim_views.h"
 
 #define FIRST_MACHINE  (SIM_CLIENT_MACHINE + 4u)
@@ -386,6 +387,7 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 		return err;
 	}
 	(*out)->scatter = true;
+	sim_spread_tune(*out);
 	(*out)->no_turns = !sim_draws(SIM_GEN_TURNS);
 	hsim_take_over(m, *out);
 	if (m->cache_fsync)

@@ -11,6 +11,7 @@
 #include "kv/kv.h"
 #include "net/loop.h"
 #include "tests/sim/sim_cluster.h"
+#include "tests/sim/workloads/sim_spread.h"
 
 #define MOUNTS	   3u /* a default mount, cache=close, cache=fsync */
 #define VALUES_MAX 65536u
@@ -91,6 +92,7 @@ static void attach(struct guarded_mount *m)
 		fs_backend_kv(&b, m->kv, loop_env(m->env.loop), loop_fibers(m->env.loop));
 		b.space = NULL; /* so that changes stay in memory */
 	} while (fs_open(&b, &o, &m->fs, &(struct msg){""}) != 0 && fiber_sleep(RETRY_NS) == 0);
+	sim_spread_tune(m->fs);
 }
 
 /* ---- counters ---- */

@@ -18,6 +18,7 @@
 #include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_places.h"
 #include "tests/sim/workloads/sim_fsync.h"
+#include "tests/sim/workloads/sim_spread.h"
 
 #define MOUNTS	   3u
 #define TIMEOUT_NS (5 * NS_PER_S)
@@ -223,6 +224,7 @@ static void mount_store(struct mount *m, struct sim_client_env *e)
 			b.space = NULL;
 	} while (fs_open(&b, &o, &m->fs, &why) != 0);
 	m->fs->scatter = true;
+	sim_spread_tune(m->fs);
 	m->fs->no_turns = !sim_draws(SIM_GEN_TURNS);
 	if (o.cache_fsync)
 		ysim_tune(m->fs);

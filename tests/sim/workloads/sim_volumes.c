@@ -11,6 +11,7 @@
 #include "net/loop.h"
 #include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_swarm.h"
+#include "tests/sim/workloads/sim_spread.h"
 
 #define TENANTS	    3u /* a default mount, cache=close, cache=fsync */
 #define VOLUMES	    3u
@@ -58,6 +59,7 @@ static void attach(struct tenant *t)
 		b.space = NULL; /* else disks of unknown size keep every change from memory */
 	} while (fs_open(&b, &o, &t->fs, &why) != 0 && fiber_sleep(RETRY_NS) == 0);
 	t->fs->scatter = true;
+	sim_spread_tune(t->fs);
 	t->fs->no_turns = !sim_draws(SIM_GEN_TURNS);
 }
 

@@ -82,6 +82,7 @@ test_a_move_outruns_writers_at_full_speed() {
 	mkdir "$MNT/fast"
 	head -c 16M /dev/urandom >"$T/random"
 	group=$(px groups add -o json | jq -e '.groups[0].group')
+	for i in 1 2 3; do px put "fast/$i" small; done # so that they do not spread
 	touch "$T/working"
 	for i in 1 2 3; do
 		while [ -e "$T/working" ]; do dd if="$T/random" of="$MNT/fast/$i" bs=1M conv=notrunc status=none; done &

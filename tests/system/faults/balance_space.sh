@@ -9,7 +9,7 @@ held_by() { px groups -o json | jq "[.groups[] | select(.group > 0 and any(.memb
 write_steadily() { # about 20 MiB/s
 	local i
 	for ((i = 0; i < WRITTEN_MIB / FILE_MIB; i++)); do
-		mkdir_anywhere "$MNT/e$i" # a file of this size lies with its directory
+		mkdir_anywhere "$MNT/e$i"
 		put "$MNT" "e$i/f" $FILE_MIB
 		pass_seconds 0.3
 	done

@@ -55,7 +55,7 @@ behind() {
 
 test_start() {
 	faulty_store 1 2
-	mount_as 21 "$MNT" slow=0.1
+	mount_as 21 "$MNT" slow=0.1,nospread # the cases choose a group by the directory
 	mount_as 22 "$MNT2" rw
 	two_groups "$MNT"
 	echo "${D1#"$MNT"}" >"$T/a"

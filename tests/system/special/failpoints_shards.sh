@@ -49,9 +49,9 @@ begin_move() { # begin_move POINT SHARD TARGET
 }
 choose() { # choose POINT [ROLE]: a shard
 	if is_undone_at "$1"; then
-		shard_of "$MNT/large"
+		shard_of "$MNT/large/f"
 	else
-		px shards -o json | jq -r '.shards[].shard' | grep -vx "$(shard_of "$MNT/large")" | pick 1 "$@"
+		px shards -o json | jq -r '.shards[].shard' | grep -vx "$(shard_of "$MNT/large/f")" | pick 1 "$@"
 	fi
 }
 is_whole() {
@@ -120,7 +120,7 @@ test_leaders_die() {
 test_the_target_fills_up() {
 	local shard source job
 	new_store
-	shard=$(shard_of "$MNT/large")
+	shard=$(shard_of "$MNT/large/f")
 	source=$(owner "$shard")
 	mkdir "$T/data/n4"
 	mount -t tmpfs -o size=1g paxfs-test "$T/data/n4"

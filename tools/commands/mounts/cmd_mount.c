@@ -287,8 +287,8 @@ int cmd_mount(int argc, char **argv)
 		{"-o, --options LIST",
 		 "mount options: ro, noatime, allow_other, timeout=TIME,\n"
 		 "cache=fsync, cache=close, nolease, snapshot=NAME,\n"
-		 "subdir=PATH, export, metrics=HOST:PORT and others;\n"
-		 "see mount.paxfs(8)",
+		 "subdir=PATH, export, nospread, metrics=HOST:PORT and\n"
+		 "others; see mount.paxfs(8)",
 		 .take = take_options, .to = &a, .offers = "@mount"},
 		{"--token-file F",
 		 "first redeem the token in file F (-: standard input). It\n"

@@ -1,0 +1,150 @@
+#!/bin/bash
+# The files of one directory spread over the groups, and released programs work with them.
+# shellcheck source=tests/system/lib/space_lib.sh
+. "$(dirname "$0")/../lib/space_lib.sh"
+
+unset DOOR MOUNT_OPTIONS
+
+upload() { # upload DIR COUNT: as web servers do, through a directory of temporary files
+	local i
+	mkdir -p "$1" "$1.tmp"
+	for i in $(seq "$2"); do
+		cp "$T/random" "$1.tmp/part"
+		mv "$1.tmp/part" "$1/$i"
+	done
+}
+all_whole() {
+	local file
+	for file in "$@"; do cmp "$T/random" "$file"; done
+}
+share_a_group() { ! spans_groups 2 "$@" >/dev/null 2>&1 || die "$1 and the others lie in several groups"; }
+touch_many() { (cd "$1" && seq "$2" | xargs timeout 60 touch); } # touch_many DIR COUNT
+
+test_start() {
+	found 1 16
+	faulty_mount
+	head -c 4M /dev/urandom >"$T/random"
+}
+test_large_files_spread_and_small_ones_stay() {
+	endpoints
+	cp -r "$SOURCES/packaging/init" "$MNT/small"
+	share_a_group "$MNT/small" "$MNT"/small/*.service
+	upload "$MNT/photos" 6
+	spans_groups 3 "$MNT"/photos/*
+	all_whole "$MNT"/photos/*
+}
+test_each_cache_mode_spreads_unless_nospread() {
+	local options
+	endpoints
+	for options in cache=close cache=fsync,spreadall nospread; do
+		MOUNT_OPTIONS=$options second_mount
+		upload "$MNT2/$options" 6
+		umount "$MNT2"
+		all_whole "$MNT/$options"/*
+		[ $options = nospread ] || spans_groups 3 "$MNT/$options"/*
+	done
+	share_a_group "$MNT/nospread.tmp" "$MNT"/nospread/*
+	exits 2 'exclude each other' px mount "$EP" "$MNT2" -o nospread,spreadall
+}
+test_commands_spread() {
+	local i
+	endpoints
+	for i in $(seq 7); do px put "values/$i" <"$T/random"; done
+	spans_groups 2 "$MNT"/values/*
+	px txn --mount "$MNT" -- cp -r "$MNT/nospread" "$MNT/copied"
+	spans_groups 3 "$MNT"/copied/*
+	px backup --path /nospread "$T/archive"
+	px restore --into /restored "$T/archive"
+	spans_groups 3 "$MNT"/restored/*
+	all_whole "$MNT"/{values,copied,restored}/*
+}
+test_a_cold_listing_takes_few_requests() {
+	local reads
+	endpoints
+	MOUNT_OPTIONS=spreadall second_mount
+	mkdir "$MNT2/many"
+	touch_many "$MNT2/many" 400
+	umount "$MNT2"
+	spans_groups 5 "$MNT"/many/1?
+	second_mount
+	ls -l "$MNT2/many" >/dev/null
+	reads=$(mount_figure "$MNT2" reads)
+	umount "$MNT2"
+	note "$reads requests for 400 files"
+	[ "$reads" -lt 300 ] # about 380 files lie in other groups
+}
+test_released_mounts_read_change_and_delete() {
+	local release file
+	endpoints
+	need_releases
+	for release in "$LEVEL4" "$LEVEL5"; do
+		upload "$MNT/shared" 4
+		spans_groups 2 "$MNT"/shared/*
+		PAXFS=$release second_mount
+		all_whole "$MNT2"/shared/*
+		for file in 1 2 3 4; do
+			"$release" get "shared/$file" | cmp - "$T/random"
+			echo new >"$MNT2/shared/$file"
+			mv "$MNT2/shared/$file" "$MNT2/shared/last"
+			[ "$(cat "$MNT/shared/last")" = new ]
+		done
+		rm -r "$MNT2/shared"
+		umount "$MNT2"
+	done
+	"$LEVEL5" fsck
+	px fsck --repair
+	all_whole "$MNT"/photos/*
+}
+test_released_nodes_serve_and_refuse_nothing() {
+	clear_away
+	PAXFS=$LEVEL5 found 1 16
+	faulty_mount
+	mkdir "$MNT/small"
+	touch_many "$MNT/small" 300 # so the mount asks for the weight
+	share_a_group "$MNT"/small/29?
+	upload "$MNT/photos" 6
+	spans_groups 3 "$MNT"/photos/*
+	if grep -E 'refused |malformed' "$T/data/n1.log"; then die "the node did not understand the mount"; fi
+}
+test_mget_and_mput_reach_all_files_of_a_directory() {
+	clear_away
+	found 1 64
+	another_mount spreadall
+	mkdir "$MNT2/d"
+	for i in $(seq 60); do head -c 40K "$T/random" >"$MNT2/d/$i"; done
+	spans_groups 33 "$MNT2"/d/*
+	px mput d/{1..64}=value
+	[ "$(px mget d/{1..64} | grep -c value)" = 64 ]
+	[ "$(cat "$MNT2"/d/* | wc -c)" = $((64 * 5)) ]
+	px mput -- -d/{1..64}
+	rmdir "$MNT2/d"
+	px fsck
+}
+
+# Node 2 has the only copy of one group. It is not that of the root or of the directory.
+test_a_lost_group_takes_only_its_own_files() {
+	local group lost file kept=()
+	clear_away
+	found 2 4
+	px balance --off
+	faulty_mount
+	mkdir "$MNT/d"
+	lost=$(($(group_of "$MNT/d") == 4 ? 3 : 4))
+	for group in 0 1 2 3 4; do soon px groups members "$group" $((group == lost ? 2 : 1)) --yes; done
+	soon holds groups 'all(.groups[]; .move == "steady")'
+	another_mount spreadall
+	touch_many "$MNT2/d" 20
+	for file in "$MNT"/d/*; do [ "$(group_of "$file")" = $lost ] || kept+=("$file"); done
+	[ ${#kept[@]} -lt 20 ]
+	node_kill 2
+	pass_seconds 0.3 # an answer counts for 200 ms
+	timeout -s KILL 30 touch "$MNT2"/d/new{1..20}
+	timeout -s KILL 30 ls "$MNT/d"
+	px rescue --dead 2 --empty $lost --yes
+	px fsck --repair || true
+	px fsck
+	cat "${kept[@]}" "$MNT"/d/new{1..20}
+	[ "$(find "$MNT/d" -type f | wc -l)" = $((${#kept[@]} + 20)) ]
+}
+
+run_tests

@@ -43,6 +43,8 @@ struct cell_device {
 /* The directory @name in the existing directory @parent. The first file creates it. Only the
  * simulator returns NULL, for a disk without cells. */
 struct cell_device *cell_device_dir(const char *parent, const char *name);
+/* Before any other call: that device lies on a hard disk, and reads ahead only within extents. */
+void cell_device_dir_on_hard_disk(struct cell_device *d);
 
 static inline void cell_device_free(struct cell_device *d)
 {

@@ -39,6 +39,11 @@ struct cell_device *cell_device_dir(const char *parent, const char *name)
 	return d != NULL && d->cells != NULL ? &d->cells->device : NULL;
 }
 
+void cell_device_dir_on_hard_disk(struct cell_device *d)
+{
+	(void)d;
+}
+
 uint64_t sim_disk_cells(const struct sim_disk *d)
 {
 	return d->cells != NULL ? d->cells->backed : 0;

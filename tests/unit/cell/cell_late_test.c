@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/key_kind.h"
 #include "base/random.h"
+#include "cell/cell_ahead.h"
 #include "cell/cell_internal.h"
 #include "tests/lib/cell_fault.h"
 #include "tests/lib/check.h"
@@ -218,6 +219,19 @@ static void the_log_syncs_each_file_once(void)
 	}
 }
 
+static void read_ahead_ends_with_the_extent(void)
+{
+	struct cell_ahead a = {0};
+
+	for (unsigned i = 0; i < 2 * EXTENT; i++) /* the kernel may have dropped the first pass */
+		CHECK_INT_EQ(cell_ahead_note(&a, i % EXTENT, 1), i % EXTENT ? 0 : EXTENT);
+	CHECK_INT_EQ(cell_ahead_note(&a, EXTENT + 5, 4), 0);
+	CHECK_INT_EQ(cell_ahead_note(&a, 2 * EXTENT + MIB, MIB), 3 * MIB);
+	CHECK_INT_EQ(cell_ahead_note(&a, 2 * EXTENT, MIB), MIB);
+	CHECK_INT_EQ(cell_ahead_note(&a, 3 * EXTENT - 1, MIB), 1 + EXTENT);
+	CHECK_INT_EQ(cell_ahead_note(&a, UINT32_MAX - MIB + 1, MIB), MIB);
+}
+
 /* ---- puts ---- */
 
 static enum cell_step failing_step;
@@ -355,6 +369,7 @@ static void a_directory_syncs_each_put(void)
 	char parent[] = "/tmp/paxfs-cells-XXXXXX";
 	struct cell_device *d = cell_device_dir(mkdtemp(parent), "blocks");
 
+	cell_device_dir_on_hard_disk(d);
 	d->writable = true; /* puts need no direct I/O */
 	open_with((struct cell_config){d, CELL_OCTET, .inline_io = true, .is_late = true});
 	start();
@@ -375,6 +390,7 @@ static const struct check_test tests[] = {
 	TEST(a_full_disk_uses_the_extents_of_other_files),
 	TEST(a_freeze_ends_extents),
 	TEST(the_log_syncs_each_file_once),
+	TEST(read_ahead_ends_with_the_extent),
 	TEST(only_a_put_without_space_may_fail),
 	TEST(puts_do_not_outrun_the_disk),
 	TEST(puts_wait_for_the_start_and_for_growth),

@@ -1,0 +1,21 @@
+/* Decides what a hard disk reads ahead (README.md, "Extents"). No I/O, and no lock. */
+#ifndef PAXFS_CELL_CELL_AHEAD_H
+#define PAXFS_CELL_CELL_AHEAD_H
+
+#include <stdint.h>
+
+#define CELL_AHEAD_EXTENTS 32u
+
+struct cell_ahead { /* begins as zeros */
+	struct cell_visit {
+		uint32_t extent;
+		uint32_t cells;	  /* that were read there; 0: the entry is unused */
+		uint32_t fetched; /* so many last cells of the extent */
+	} visits[CELL_AHEAD_EXTENTS];
+	uint32_t next; /* the entry to replace */
+};
+
+/* Notes a read. Returns how many cells from @cell on are worth fetching at once; they lie in its file. */
+uint32_t cell_ahead_note(struct cell_ahead *a, uint32_t cell, uint32_t count);
+
+#endif

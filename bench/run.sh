@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access tls fs shared claims far large day backup failover snapshots moves shard idle size (default: all but size, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access tls fs shared claims far large day backup failover snapshots moves shard idle disks size (default: all but size, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -27,6 +27,7 @@ usage() {
 		moves     what writers see while a shard moves back and forth
 		shard     time, memory and disk space that the move of a large shard takes
 		idle      CPU time, memory and file descriptors of nodes that nobody calls
+		disks     the share of df that fits; rates of a modelled hard disk; writes of an idle node
 		size      restarts, repairs, scrub, fsck and backup of a large store, beside a writer
 
 		SECTIONS     sections, when none are named
@@ -38,8 +39,8 @@ usage() {
 		CLIENTS      "1 32 256"; VALUE_SIZE: bytes (256); KEYS: how many (10000)
 		PEERS        "ext4 paxfs": any of bench/peers, which may install packages
 		FSBENCH_DIR  a directory whose folder peers/ has further peers
-		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared, access, tls and moves compare with
-		REPS         rounds of paxos, cost, tls, fs, shared, claims, far, large, day and snapshots (1); SCALE: of counts and sizes (1)
+		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared, access, tls, moves and disks compare with
+		REPS         rounds of paxos, cost, tls, fs, shared, claims, far, large, day, snapshots and disks (1); SCALE: of counts and sizes (1)
 		RUN_LIMIT    seconds after which a round of fs on one peer fails (900); more in bench/fsbench.sh
 		ACCESS_ROUNDS  rounds of access (9); ACCESS_SECONDS: length of each measurement (0.5)
 		TLS_MIB      size of the file of tls (512)
@@ -53,6 +54,7 @@ usage() {
 		SNAPSHOTS    how many the store keeps while writes are measured (100)
 		MOVES        how often the shard moves (100); SHARD_MIB: size of the large one (2048)
 		IDLE_GROUPS  data groups of the stores that idle measures ("16 256"); IDLE_SECONDS: for how long (20)
+		DISKS_PARTS  "replace equal unequal grown pool write beside aged rest"; DISKS_MIB: scales the files on the hard disk (32)
 		SIZE         percent of 10 GiB a node, 2 million files and 200 mounts (10)
 		SIZE_DIR     keeps the store of size, and uses it again; more settings in bench/README.md
 		SIZE_STEPS   "$SIZE_ALL_STEPS"
@@ -325,6 +327,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/shards.sh"
 # shellcheck source=bench/idle.sh
 . "$here/idle.sh"
+# shellcheck source=bench/disks.sh
+. "$here/disks.sh"
 # shellcheck source=bench/size.sh
 . "$here/size.sh"
 
@@ -335,11 +339,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost access tls fs shared claims far large day backup failover snapshots moves shard idle)
+	sections=(kv txn paxos cost access tls fs shared claims far large day backup failover snapshots moves shard idle disks)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | tls | fs | shared | claims | far | large | day | backup | failover | snapshots | moves | shard | idle | size) ;;
+	kv | txn | paxos | cost | access | tls | fs | shared | claims | far | large | day | backup | failover | snapshots | moves | shard | idle | disks | size) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -379,6 +383,7 @@ for s in "${sections[@]}"; do
 	moves) section_moves ;;
 	shard) section_shard ;;
 	idle) section_idle ;;
+	disks) section_disks ;;
 	size) section_size ;;
 	esac
 done

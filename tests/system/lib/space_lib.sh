@@ -10,7 +10,7 @@ SLACK_MIB=16 # by so much, or by a tenth, `df` may be wrong
 
 # ---- stores ----
 
-make_disk() { # make_disk NODE TYPE:MIB
+make_disk() { # make_disk NODE TYPE:MIB. The type hdd is ext4 on the model of a hard disk
 	local dir=$T/data/n$1 size=${2#*:}M
 	mkdir -p "$dir" "$T/images"
 	if [ "${2%:*}" = tmpfs ]; then
@@ -19,21 +19,26 @@ make_disk() { # make_disk NODE TYPE:MIB
 	fi
 	mount -t tmpfs paxfs-test "$T/images" # a sync then costs nothing
 	truncate -s "$size" "$T/images/disk"
-	if [ "${2%:*}" = ext4 ]; then
+	if [[ $2 = ext4:* || $2 = hdd:* ]]; then
 		mkfs.ext4 -q -m 0 -b 4096 -N 4096 -J size=4 "$T/images/disk"
 	else
 		"mkfs.${2%:*}" -q "$T/images/disk"
 	fi
-	mount -o loop "$T/images/disk" "$dir" || die "${2%:*} needs a loop device"
+	[[ $2 != hdd:* ]] || "$PROG/harddisk" "$T/images/disk" "$dir.times" 3>&-
+	mount -o loop "$T/images/disk" "$dir" || true
 	umount -l "$T/images" # it goes with the loop device
+	mountpoint -q "$dir" || die "${2%:*} needs a loop device"
 }
 new_store() { # new_store GROUPS TYPE:MIB...: a node on each disk, and $MNT with the directories d0 to d3
 	local i
 	clear_away
+	for i in $(seq $(($# - 1))); do make_disk "$i" "${*:i+1:1}"; done
+	start_store $(($# - 1)) "$1"
+}
+start_store() { # start_store NODES GROUPS: the same, on disks that exist
 	[ -e "$T/pool" ] || head -c "${POOL_MIB}M" /dev/urandom >"$T/pool"
-	NODES=$(($# - 1))
-	for i in $(seq "$NODES"); do make_disk "$i" "${*:i+1:1}"; done
-	found "$NODES" "$1"
+	NODES=$1
+	found "$@"
 	px balance --off
 	faulty_mount
 	mkdir_anywhere "$MNT"/d{0..3}
@@ -84,11 +89,11 @@ put() { # put MOUNT NAME MIB [OFFSET]: fails as dd does, whose output is in $T/d
 }
 put_many() { # put_many NAME MIB: in files of $FILE_MIB
 	local i
-	for ((i = 0; i < $2 / FILE_MIB; i++)); do put "$MNT" "d$((i % 4))/$1$i" $FILE_MIB || return; done
+	for ((i = 0; i < $2 / FILE_MIB; i++)); do put "$MNT" "d$((i % 4))/$1$i" "$FILE_MIB" || return; done
 }
 fill() { # fill MOUNT: until the first ENOSPC
 	local i=0 name=fill$SRANDOM
-	while put "$1" "d$((i % 4))/$name.$i" $FILE_MIB; do i=$((i + 1)); done
+	while put "$1" "d$((i % 4))/$name.$i" "$FILE_MIB"; do i=$((i + 1)); done
 	no_space "$T/dd.out"
 }
 stored_mib() { awk '{sum += $3} END {print int(sum / 1048576)}' "$T/acked"; }
@@ -125,6 +130,58 @@ fill_as_offered() { # fill_as_offered MOUNT: an empty store takes what df shows
 	fill "$1"
 	is_near "$offered" "$(stored_mib)" || die "df showed $offered MiB, and $(stored_mib) MiB fitted"
 	looks_full "$1"
+}
+
+# ---- scenarios that bench/disks_parts.sh measures too ----
+
+flat() { put "$MNT" "d0/f$1" 4; }
+fill_with() { # fill_with WRITER: it adds 4 MiB a call. Sets PERCENT, of what df promised
+	local promised i=0
+	promised=$(free_mib "$MNT")
+	while "$1" $i; do i=$((i + 1)); done
+	no_space "$T/dd.out"
+	PERCENT=$((i * 400 / promised))
+	note "df promised $promised MiB, and $((i * 4)) MiB fitted: $PERCENT %"
+}
+six_are_balanced() {
+	holds groups 'all(.groups[]; .move == "steady")' && holds nodes 'all(.nodes[]; .replicas >= 7)'
+}
+grown_store() {
+	local i
+	new_store 16 ext4:420{,,}
+	for i in $(seq 20); do put "$MNT" "d0/old$i" 4; done
+	for i in 4 5 6; do
+		make_disk $i ext4:420
+		join $i
+	done
+	NODES=6
+	px balance --on
+	until_true 180 six_are_balanced
+}
+
+sizes_are_known() { holds groups "[.groups[].bytes] | add >= $(stored_mib) * 1000000"; }
+swap_a_full_disk() { # swap_a_full_disk GROUPS: node 3 dies at 90 %, and node 4 joins with an equal disk
+	local offered
+	new_store "$1" ext4:450{,,}
+	offered=$(free_mib "$MNT")
+	head -c 4M "$T/pool" >"$MNT/d0/busy"
+	FILE_MIB=4 put_many old $((offered * 9 / 10))
+	soon sizes_are_known
+	node_kill 3
+	make_disk 4 ext4:450
+	join 4
+}
+beside_a_writer() { # beside_a_writer COMMAND...: it overwrites at full speed, and adds data until the store is full
+	local i=0 rc=0
+	touch "$T/working"
+	while [ -e "$T/working" ]; do
+		dd if="$T/pool" of="$MNT/d0/busy" bs=1M count=4 conv=notrunc status=none
+		put "$MNT" d0/more$((i += 1)) 1 || no_space "$T/dd.out"
+	done &
+	"$@" || rc=$?
+	rm "$T/working"
+	wait $!
+	return $rc
 }
 
 # ---- other programs on the disks ----

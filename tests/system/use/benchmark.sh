@@ -59,6 +59,16 @@ test_size_runs_each_step_and_finds_a_wrong_byte() {
 	grep 'f000 has wrong bytes' "$T/err"
 	if "$PROG/../../../bench/sizetree" check 1 </dev/null; then false; fi
 }
+test_disks_models_a_hard_disk() {
+	DISKS_MIB=4 DISKS_PARTS="write beside" OTHER_PAXFS=$PAXFS bench disks
+	grep -E '^\| write, MiB/s \| [0-9.]+ \| [0-9.]+ \(' "$T/out/disks.md"
+	# Free seeks, or reads from a cache, would give 171 MiB/s, or 180 MB/s, or more.
+	for figure in write write_ext4 beside_ahead_128; do
+		awk -v name="paxfs_$figure" '$1 == name && $2 > 2 && $2 < 160' "$T/out/disks.txt" | grep .
+	done
+	if DISKS_PARTS=nothing bench disks; then false; fi
+	left_nothing
+}
 test_a_failed_round_fails_the_run() {
 	if PEERS=ext4 PARTS=io FILEMB=many bench fs 2>"$T/err"; then false; fi
 	grep 'ext4, round 1: .*' "$T/err"

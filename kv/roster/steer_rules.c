@@ -119,7 +119,8 @@ static int leave(const struct request *x, struct kv_roster_node *n, enum kv_node
 			       "node %u does not answer: start it, or give it up with `paxfs nodes "
 			       "replace %u`", n->id, n->id);
 	err = kv_plan_check_leaving(x->roster, x->survey, n->id, x->m);
-	if (err)
+	/* A group that fits nowhere must not keep the others from their lost copies. */
+	if (err && (err != ERR_NOSPACE || answers(x, n->id)))
 		return err;
 	n->state = state;
 	for (uint32_t i = 0; i < x->roster->group_count; i++)

@@ -8,12 +8,14 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/roster/kept.h"
+#include "kv/roster/plan/plan.h"
 #include "tools/cli/patience.h"
 #include "tools/output/progress_line.h"
 #include "tools/output/status_text.h"
 
 #define LOOK_NS_MIN (20 * NS_PER_MS)
 #define LOOK_NS_MAX (320 * NS_PER_MS)
+#define UNFIT_NS    (5 * NS_PER_S) /* just after a move, a node reports too little free space */
 
 static uint64_t now_ns(const struct steering *s)
 {
@@ -165,18 +167,32 @@ static bool awaits_decision(const struct census *c, uint32_t node, struct msg *t
 	return false;
 }
 
+static bool stays_unfit(struct steering *s, uint32_t left, struct msg *text)
+{
+	const struct census *c = s->census;
+
+	if (kv_plan_count_unfit(&c->roster, &c->survey, s->request.node, text) < left)
+		s->unfit_ns = 0;
+	else if (s->unfit_ns == 0)
+		s->unfit_ns = now_ns(s);
+	return s->unfit_ns != 0 && now_ns(s) - s->unfit_ns >= UNFIT_NS;
+}
+
 int steering_look_empty(struct steering *s, struct msg *text)
 {
 	const struct kv_roster_node *n = kv_roster_node(&s->census->roster, s->request.node);
 	struct census_share left = census_share(s->census, n->id);
+	uint32_t count = left.replicas + left.arriving + left.settling;
 
 	if (n->state == KV_NODE_ACTIVE)
 		return msg_set(text, CLI_FAILED, "somebody has resumed node %u: leave it running",
 			       n->id);
 	if (n->state == KV_NODE_DRAINING && awaits_decision(s->census, n->id, text))
 		return STEERING_GO_ON;
-	if (left.replicas + left.arriving + left.settling == 0)
+	if (count == 0)
 		return CLI_OK;
+	if (n->state == KV_NODE_REPLACED && stays_unfit(s, count, text))
+		return CLI_FAILED;
 	msg_set(text, 0, "node %u: ", n->id);
 	census_tell_node(s->census, n, text);
 	return STEERING_GO_ON;

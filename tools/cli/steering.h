@@ -24,6 +24,7 @@ struct steering {
 	struct cli_session *session;
 	struct census *census;
 	uint64_t late_ns; /* --timeout after its start */
+	uint64_t unfit_ns; /* since then, a replaced node has only groups that fit nowhere; or 0 */
 };
 
 int steering_run(struct steering *s); /* calls s->run in a fiber */

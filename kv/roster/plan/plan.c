@@ -7,6 +7,7 @@
 #include "kv/roster/plan/plan_internal.h"
 
 #define LEVEL_OF_MOVES 2u
+#define NAMED_MAX      32u /* groups in one message */
 
 bool plan__because(struct kv_step *step, const char *fmt, ...)
 {
@@ -111,10 +112,7 @@ static int refuse_leaving(const struct plan *p, const struct plan_group *g, uint
 {
 	for (const struct plan_node *n = p->nodes; n < p->nodes_end; n++)
 		if (plan__may_take(p, g, n))
-			return msg_set(m, ERR_NOSPACE,
-				       "no other node has space for group %u (%.0f MiB) of node %u: "
-				       "add a node, or free disk space",
-				       g->id, (double)g->bytes / PLAN_MIB, node);
+			return ERR_NOSPACE; /* the caller names all such groups */
 	if (g->members.count == 1)
 		return msg_set(
 			m, ERR_CONDITION,
@@ -143,7 +141,7 @@ static int rehouse(struct plan *p, struct plan_group *g, uint32_t node, struct m
 			spare--;
 			continue;
 		}
-		to.ids[i] = plan__choose(p, g, &g->members, i);
+		to.ids[i] = plan__choose_for_repair(p, g, &g->members, i);
 		if (!to.ids[i])
 			return refuse_leaving(p, g, node, m);
 		plan__set_members(p, g, &to);
@@ -156,22 +154,70 @@ static int refuse_unknown(uint32_t node, struct msg *m)
 	return msg_set(m, ERR_CONDITION, "there is no node %u: `paxfs nodes` lists them", node);
 }
 
+/* Counts the groups that lack only free space in @unfit. Any other obstacle ends the search. */
+static int rehouse_all(struct plan *p, uint32_t node, uint32_t *unfit, struct msg *m)
+{
+	struct msg names = {""};
+	double bytes = 0;
+
+	plan__skip_waits(p);
+	p->node[node]->usable = false;
+	for (struct plan_group *g = p->groups; g < p->groups_end; g++) {
+		int err = kv_members_have(&g->members, node) ? rehouse(p, g, node, m) : 0;
+
+		if (!err)
+			continue;
+		if (err != ERR_NOSPACE)
+			return err;
+		bytes += (double)g->bytes;
+		if (++*unfit <= NAMED_MAX)
+			msg_add(&names, "%s%u", *unfit > 1 ? ", " : "", g->id);
+	}
+	if (*unfit == 0)
+		return 0;
+	if (*unfit > NAMED_MAX)
+		msg_add(&names, " and %u more", *unfit - NAMED_MAX);
+	return msg_set(m, ERR_NOSPACE,
+		       "no other node has space for group%s %s (%.0f MiB) of node %u: "
+		       "add a node, or free disk space",
+		       *unfit > 1 ? "s" : "", names.text, bytes / PLAN_MIB, node);
+}
+
 int kv_plan_check_leaving(const struct kv_roster *r, const struct kv_survey *s, uint32_t node,
 			  struct msg *m)
 {
+	uint32_t unfit = 0;
 	struct plan *p;
-	int err = 0;
+	int err;
 
 	if (!kv_roster_node(r, node))
 		return refuse_unknown(node, m);
 	p = plan__new(r, s);
-	plan__skip_waits(p);
-	p->node[node]->usable = false;
-	for (struct plan_group *g = p->groups; !err && g < p->groups_end; g++)
-		if (kv_members_have(&g->members, node))
-			err = rehouse(p, g, node, m);
+	err = rehouse_all(p, node, &unfit, m);
 	plan__free(p);
 	return err;
+}
+
+uint32_t kv_plan_count_unfit(const struct kv_roster *r, const struct kv_survey *s, uint32_t node,
+			     struct msg *m)
+{
+	struct plan *p = plan__new(r, s);
+	uint32_t unfit = 0;
+	int err;
+
+	CHECK(kv_roster_node(r, node) != NULL);
+	err = rehouse_all(p, node, &unfit, m);
+	plan__free(p);
+	return err == ERR_NOSPACE ? unfit : 0;
+}
+
+static bool fits_by_hand(const struct plan *p, const struct plan_group *g, const struct plan_node *n)
+{
+	bool lacks_copy = g->members.count < p->roster->replicas;
+
+	for (uint32_t i = 0; i < g->members.count; i++)
+		lacks_copy |= !plan__votes(g->health[i]);
+	return lacks_copy ? plan__has_bare_room(p, g, n) : plan__has_room(p, g, n);
 }
 
 int kv_plan_check_room(const struct kv_roster *r, const struct kv_survey *s, uint32_t group,
@@ -194,7 +240,7 @@ int kv_plan_check_room(const struct kv_roster *r, const struct kv_survey *s, uin
 	if (!plan__may_take(p, &p->groups[group], p->node[node]))
 		err = msg_set(m, ERR_CONDITION, "node %u %s: choose another", node,
 			      plan__trouble(p, &p->groups[group], node));
-	else if (!plan__has_room(p, &p->groups[group], p->node[node]))
+	else if (!fits_by_hand(p, &p->groups[group], p->node[node]))
 		err = msg_set(m, ERR_NOSPACE,
 			      "node %u lacks free space for group %u (%.0f MiB): free disk space, or "
 			      "choose another",

@@ -46,6 +46,9 @@ int kv_plan_check_leaving(const struct kv_roster *r, const struct kv_survey *s, 
 			  struct msg *m);
 int kv_plan_check_room(const struct kv_roster *r, const struct kv_survey *s, uint32_t group,
 		       uint32_t node, struct msg *m);
+/* For how many groups of the listed @node has no other node the free space? Unless 0, @m names them. */
+uint32_t kv_plan_count_unfit(const struct kv_roster *r, const struct kv_survey *s, uint32_t node,
+			     struct msg *m);
 /* Have both groups a leader, and has each member of @target room for shard @index? Likewise. */
 int kv_plan_check_shard(const struct kv_roster *r, const struct kv_survey *s, uint32_t index,
 			uint32_t target, struct msg *m);

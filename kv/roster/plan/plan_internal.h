@@ -152,6 +152,7 @@ bool plan__can_join(const struct plan *p, const struct plan_group *g, const stru
 		    const struct plan_node *n);
 bool plan__may_take(const struct plan *p, const struct plan_group *g, const struct plan_node *n);
 bool plan__has_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n);
+bool plan__has_bare_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n);
 bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
 			double bytes);
 double
@@ -159,6 +160,9 @@ plan__fullness(const struct plan_node *n); /* by how much its last replica adds 
 /* The best new member for index @at of @m, which may be m->count; 0: there is none. */
 uint32_t plan__choose(const struct plan *p, const struct plan_group *g, const struct kv_members *m,
 		      uint32_t at);
+/* The same for a repair. A missing copy needs no margin of free space, if no node has one. */
+uint32_t plan__choose_for_repair(const struct plan *p, const struct plan_group *g,
+				 const struct kv_members *m, uint32_t at);
 /* Does a kept copy forbid the members @to? */
 bool plan__risks_kept_copy(const struct plan *p, const struct plan_group *g,
 			   const struct kv_members *to);

@@ -70,11 +70,21 @@ bool plan__may_take(const struct plan *p, const struct plan_group *g, const stru
 	       kv_report_group(p->survey->of[n->id], g->id)->kept != n->id;
 }
 
+static bool has_free(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
+		     double bytes)
+{
+	return !n->full && n->room - n->kept >= bytes && !reports(p, g, n, KV_HOLDS_NO_ROOM);
+}
+
+bool plan__has_bare_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n)
+{
+	return has_free(p, g, n, (double)g->bytes);
+}
+
 bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
 			double bytes)
 {
-	return !n->full && n->room - n->kept >= plan__room_needed(bytes) &&
-	       !reports(p, g, n, KV_HOLDS_NO_ROOM);
+	return has_free(p, g, n, plan__room_needed(bytes));
 }
 
 bool plan__has_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n)
@@ -121,6 +131,30 @@ uint32_t plan__choose(const struct plan *p, const struct plan_group *g, const st
 		}
 	}
 	return best ? plan__prefer_space(p, g, m, at, p->node[best]) : 0;
+}
+
+/* The estimate may be too low, so the most free space wins among nodes that clash equally. */
+uint32_t plan__choose_for_repair(const struct plan *p, const struct plan_group *g,
+				 const struct kv_members *m, uint32_t at)
+{
+	uint32_t best = plan__choose(p, g, m, at), fewest = UINT32_MAX;
+	double most = 0;
+
+	if (best || (at < m->count && plan__votes(plan__health(g, m->ids[at]))))
+		return best;
+	for (const struct plan_node *n = p->nodes; n < p->nodes_end; n++) {
+		uint32_t clashes = plan__clashes(p, m, at, n);
+
+		if (!plan__may_take(p, g, n) || kv_members_have(m, n->id) ||
+		    !plan__has_bare_room(p, g, n))
+			continue;
+		if (clashes < fewest || (clashes == fewest && n->room > most)) {
+			fewest = clashes;
+			most = n->room;
+			best = n->id;
+		}
+	}
+	return best;
 }
 
 /* A dead node may return. Only an operator gives its kept copy up, by replacing the node. */

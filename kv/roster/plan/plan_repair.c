@@ -54,7 +54,7 @@ static uint32_t replace(const struct plan *p, const struct plan_group *g, struct
 
 			if (plan__health(g, old) != health || (is_dead && dead && dead != old))
 				continue;
-			heir = plan__choose(p, g, m, i);
+			heir = plan__choose_for_repair(p, g, m, i);
 			if (!heir)
 				return first;
 			m->ids[i] = heir;
@@ -78,7 +78,7 @@ static void grow(const struct plan *p, const struct plan_group *g, uint32_t want
 		if (plan__health(g, m->ids[i]) >= PLAN_SILENT)
 			return;
 	while (more.count < wanted) {
-		uint32_t id = plan__choose(p, g, &more, more.count);
+		uint32_t id = plan__choose_for_repair(p, g, &more, more.count);
 
 		if (!id)
 			return;
@@ -133,7 +133,7 @@ bool plan__repair_members(const struct plan *p, struct kv_step *out)
 /* ---- repairs that wait ---- */
 
 /* Just after a failed move, the taker's free space may still look too small. */
-static void keep_room_for(struct plan *p, const struct plan_group *g)
+static void keep_room_for(struct plan *p, const struct plan_group *g, bool lacks_copy)
 {
 	struct plan_node *best = NULL;
 
@@ -151,6 +151,8 @@ static void keep_room_for(struct plan *p, const struct plan_group *g)
 		best->kept = INFINITY; /* even a group that looks empty may just have got a shard */
 	else if (best && (!g->calm || plan__has_room(p, g, best)))
 		best->kept += plan__room_needed((double)g->bytes);
+	else if (best && lacks_copy && plan__has_bare_room(p, g, best))
+		best->kept = best->room; /* the repair needs what little margin there is */
 }
 
 void plan__keep_room(struct plan *p)
@@ -164,6 +166,6 @@ void plan__keep_room(struct plan *p)
 			votes += plan__votes(g->health[i]);
 		}
 		if (waits && 2 * votes > g->members.count) /* a new epoch has no leader at first */
-			keep_room_for(p, g);
+			keep_room_for(p, g, votes < g->members.count);
 	}
 }

@@ -1,6 +1,7 @@
 /* `paxfs nodes`: lists the nodes, and lets them leave. */
 #include <stdio.h>
 
+#include "kv/roster/plan/plan.h"
 #include "observe/health/health.h"
 #include "tools/commands/commands.h"
 #include "tools/output/status_text.h"
@@ -16,7 +17,8 @@ static const char help[] =
 	"the disk is, and how much new data the node can take. Exit status 1 if a group\n"
 	"lacks a copy. `paxfs node --join` adds a node.\n\n"
 	"  drain    moves all replicas off a running node\n"
-	"  replace  gives a dead node up now: other nodes get copies of its groups\n"
+	"  replace  gives a dead node up now: other nodes get copies of its groups.\n"
+	"           Exit status 1 if some fit nowhere; the others still move\n"
 	"  resume   ends a drain or a replacement; the node gets its share again\n"
 	"  forget   removes a node that holds nothing from the list, for good\n\n";
 
@@ -116,12 +118,16 @@ static int change(struct steering *s)
 {
 	uint32_t id = s->request.node;
 	int rc = steering_ask(s);
+	struct msg unfit;
 	json_t *node;
 
 	if (rc == CLI_OK && s->waits)
 		rc = steering_await(s, steering_look_empty);
 	if (rc != CLI_OK)
 		return rc;
+	if (s->request.op == KV_STEER_REPLACE &&
+	    kv_plan_count_unfit(&s->census->roster, &s->census->survey, id, &unfit) > 0)
+		return cli_error(CLI_FAILED, "the groups that fit move away, but %s", unfit.text);
 	node = node_json(s->census, kv_roster_node(&s->census->roster, id));
 	if (s->waits)
 		return steering_tell(s, node, "node %u holds nothing any more: switch it off", id);

@@ -216,9 +216,9 @@ static void only_a_sound_node_with_room_is_a_target(void)
 		pw.reports[7].groups[g].holds = KV_HOLDS_DAMAGED;
 		pw.reports[8].groups[g].holds = KV_HOLDS_NO_ROOM;
 	}
-	pw.reports[9].disk_free = 5 * PW_GIB;
+	pw.reports[9].disk_free = 5 * PW_GIB - 1;
 	CHECK_FALSE(pw_next());
-	pw.reports[9].disk_free = 6 * PW_GIB;
+	pw.reports[9].disk_free = 5 * PW_GIB;
 	start_all();
 	CHECK_INT_EQ(pw_holds(9), 1); /* the move under way takes the room */
 	pw.reports[9].disk_free = pw.reports[9].disk_total = 0;

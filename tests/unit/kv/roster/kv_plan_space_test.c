@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "base/random.h"
+#include "kv/roster/steer.h"
 #include "tests/lib/check.h"
 #include "tests/lib/sample.h"
 #include "tests/lib/shard_world.h"
@@ -252,6 +253,108 @@ static void a_repair_avoids_a_disk_that_would_fill_first(void)
 	pw_lose(3, KV_NODE_DEAD);
 	settle();
 	CHECK_TRUE(pw_holds(3) == 0 && pw_holds(4) <= 1);
+}
+
+/* ---- repairs without a margin ---- */
+
+static void join_with(uint64_t capacity)
+{
+	w.capacity[pw_join()] = capacity;
+	report();
+}
+
+static void an_equal_disk_replaces_a_dead_one(void)
+{
+	static const uint64_t sizes[][2] = {{990, 990}, {900, 720}, {800, 960}}; /* true, estimated */
+
+	for (uint32_t groups = 1; groups <= 16; groups *= 4) {
+		for (uint32_t i = 0; i < 3; i++) {
+			begin(3, groups, 1000 * MIB, sizes[i][0] * MIB / groups);
+			for (uint32_t g = 1; g <= groups; g++)
+				w.estimate[g] = sizes[i][1] * MIB / groups;
+			join_with(1000 * MIB);
+			pw_lose(3, KV_NODE_ACTIVE);
+			CHECK_OK(kv_plan_check_leaving(&pw.roster, &pw.survey, 3, NULL));
+			pw_node(3)->state = KV_NODE_DEAD;
+			CHECK_INT_EQ(settle(), groups + 1);
+			CHECK_INT_EQ(pw_holds(3), 0);
+		}
+	}
+}
+
+static void equal_disks_take_the_copies_of_a_single_node(void)
+{
+	begin(3, 1, 1000 * MIB, 900 * MIB);
+	pw_set_members(1, &(struct kv_members){1, {pw_leader(1)}});
+	settle();
+	CHECK_INT_EQ(pw.roster.groups[1].members.count, 3);
+}
+
+static void only_a_missing_copy_needs_no_margin(void)
+{
+	begin(3, 1, 1000 * MIB, 900 * MIB);
+	join_with(1000 * MIB);
+	CHECK_ERR(kv_plan_check_leaving(&pw.roster, &pw.survey, 3, NULL), ERR_NOSPACE);
+	pw_node(3)->state = KV_NODE_DRAINING;
+	settle();
+	CHECK_INT_EQ(pw_holds(3), 1);
+	CHECK_ERR(kv_plan_check_room(&pw.roster, &pw.survey, 1, 4, NULL), ERR_NOSPACE);
+	pw_lose(3, KV_NODE_ACTIVE);
+	CHECK_OK(kv_plan_check_room(&pw.roster, &pw.survey, 1, 4, NULL));
+}
+
+static void a_tight_repair_takes_the_most_free_space(void)
+{
+	for (uint32_t best = 4; best <= 6; best++) {
+		begin(3, 1, 1000 * MIB, 900 * MIB);
+		w.estimate[1] = 720 * MIB;
+		for (uint32_t id = 4; id <= 6; id++)
+			join_with(id == best ? 1000 * MIB : 800 * MIB);
+		pw.roster.balance = false;
+		pw_lose(3, KV_NODE_DEAD);
+		settle();
+		CHECK_TRUE(kv_members_have(&pw.roster.groups[1].members, best));
+	}
+}
+
+/* Group 1 waits, because the copies of one dead node come first. */
+static void the_balancer_leaves_space_to_a_tight_repair(void)
+{
+	begin(5, 8, 1000 * MIB, 10 * MIB);
+	for (uint32_t g = 0; g <= 8; g++)
+		pw_set_members(g, &(struct kv_members){3, {1, 2, g < 2 ? 4 + g : 3}});
+	lead_all(1);
+	w.bytes[1] = w.estimate[1] = 900 * MIB;
+	w.capacity[3] = 100 * MIB;
+	pw_lose(4, KV_NODE_DEAD);
+	pw_lose(5, KV_NODE_DEAD);
+	report();
+	CHECK_TRUE(moves_off(4));
+	pw_start();
+	for (join_with(1000 * MIB); pw_next(); pw_start())
+		CHECK_INT_EQ(pw.step.kind, KV_STEP_LEAD);
+	pw_finish(0);
+	CHECK_TRUE(moves_off(5));
+}
+
+static void a_replacement_moves_the_groups_that_fit(void)
+{
+	const struct kv_steer replace = {.op = KV_STEER_REPLACE, .node = 3};
+	struct msg m;
+
+	begin(3, 4, 1000 * MIB, 10 * MIB);
+	w.bytes[1] = w.estimate[1] = w.bytes[3] = w.estimate[3] = 300 * MIB;
+	join_with(200 * MIB);
+	CHECK_ERR(kv_steer_apply(&pw.roster, &pw.survey, &replace, &m), ERR_NOSPACE);
+	pw_lose(3, KV_NODE_ACTIVE);
+	CHECK_OK(kv_steer_apply(&pw.roster, &pw.survey, &replace, &m));
+	CHECK_INT_EQ(kv_plan_count_unfit(&pw.roster, &pw.survey, 3, &m), 2);
+	CHECK_CONTAINS(m.text, "space for groups 1, 3 (600 MiB) of node 3");
+	settle();
+	CHECK_INT_EQ(pw_holds(3), 2);
+	leave_free(4, 601 * MIB);
+	settle();
+	CHECK_INT_EQ(pw_holds(3), 0);
 }
 
 /* ---- members that count as down ---- */
@@ -521,6 +624,12 @@ static const struct check_test tests[] = {
 	CHECK_TEST(only_a_silent_member_holds_a_move_up),
 	CHECK_TEST(nothing_moves_within_a_disk_or_beside_a_released_program),
 	CHECK_TEST(a_repair_avoids_a_disk_that_would_fill_first),
+	CHECK_TEST(an_equal_disk_replaces_a_dead_one),
+	CHECK_TEST(equal_disks_take_the_copies_of_a_single_node),
+	CHECK_TEST(only_a_missing_copy_needs_no_margin),
+	CHECK_TEST(a_tight_repair_takes_the_most_free_space),
+	CHECK_TEST(the_balancer_leaves_space_to_a_tight_repair),
+	CHECK_TEST(a_replacement_moves_the_groups_that_fit),
 	CHECK_TEST(an_exhausted_node_does_not_lead),
 	CHECK_TEST(a_member_without_space_is_replaced),
 	CHECK_TEST(a_member_without_space_makes_no_majority),

@@ -69,7 +69,7 @@ static bool comes_after(uint64_t boot, uint64_t other)
 void kv__note_ack(struct kv_node *n, struct node_peer *p, uint64_t boot,
 		  const struct paxos_message *m)
 {
-	struct kv_acks *a;
+	struct kv_acks *a, before;
 	bool now;
 
 	if (!kv__acknowledges(m))
@@ -80,11 +80,15 @@ void kv__note_ack(struct kv_node *n, struct node_peer *p, uint64_t boot,
 	if (boot != p->boot && (!p->boot || comes_after(boot, p->boot) || boot_was_idle(n, p)))
 		new_boot(n, p, boot);
 	now = boot == p->boot;
+	before = *a;
 	raise(now ? &a->ballot : &a->old_ballot, m->ballot);
 	if (m->type == PAXOS_ACCEPTED)
 		raise(now ? &a->slot : &a->old_slot, m->last);
 	else if (m->type == PAXOS_ACCEPT)
 		raise(now ? &a->slot : &a->old_slot, m->synced);
+	/* The file `peers` reveals old copies. Only meta's slots also grow by renewals of sessions. */
+	if (a->ballot != before.ballot || (m->group != 0 && a->slot != before.slot))
+		n->flush.rest_until_ns = 0;
 }
 
 /* ---- the file `peers` ---- */

@@ -65,6 +65,7 @@ int kv__address_choose(struct kv_node *n, struct msg *m); /* n->address, once it
 int kv__address_check(const struct kv_node *n, const struct kv_layout *l, struct msg *m);
 
 /* ---- node_nudge.c ---- */
+bool kv__is_renewal(struct slice command); /* of a session; the command is meta's */
 /* True: it has answered the call, to make an older client fetch the layout. */
 bool kv__nudge(struct kv_node *n, const struct kv_caller *c, const struct kv_group_request *q);
 

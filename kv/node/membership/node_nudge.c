@@ -13,13 +13,19 @@ static void note_renewal(void *ctx, uint64_t client, const struct txn_mut *muts,
 	buf_release(&key);
 }
 
-static bool may_run_twice(uint8_t type, const struct kv_group_request *q)
+bool kv__is_renewal(struct slice command)
 {
 	bool renewal = false;
 
+	tsm_command_mutations(command, note_renewal, &renewal);
+	return renewal;
+}
+
+static bool may_run_twice(uint8_t type, const struct kv_group_request *q)
+{
 	if (type == KV_EXEC && q->group == 0 && !tsm_request_several(q->body))
-		tsm_command_mutations(q->body, note_renewal, &renewal);
-	return renewal || type == KV_READ;
+		return kv__is_renewal(q->body);
+	return type == KV_READ;
 }
 
 bool kv__nudge(struct kv_node *n, const struct kv_caller *c, const struct kv_group_request *q)

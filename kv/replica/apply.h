@@ -70,6 +70,9 @@ struct kv_weight { /* of the places [from, to); rough */
 	struct engine_size size;
 	uint32_t median; /* a split before this place halves them best; TXN_PLACES: none does */
 	double below;	 /* the part of the bytes that lies before it */
+	uint64_t large_bytes_min; /* given: smaller places are of no interest */
+	uint32_t large;		  /* the largest place, if it has about a fifth of the bytes */
+	struct engine_size large_size; /* zeros: there is none */
 };
 
 struct kv_apply;

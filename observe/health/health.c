@@ -33,6 +33,7 @@ static const struct {
 	[HEALTH_SLOW] = {"slow", "docs/troubleshooting.md#slow"},
 	[HEALTH_VERSIONS] = {"versions", "docs/upgrading.md#rolling-upgrade"},
 	[HEALTH_PLACEMENT] = {"placement", "docs/troubleshooting.md#placement"},
+	[HEALTH_LARGE_PLACE] = {"large-place", "docs/troubleshooting.md#large-place"},
 	[HEALTH_SCRUB] = {"scrub", "docs/scrubbing.md#scrubbing"},
 	[HEALTH_OLD_MOUNT] = {"old-mount", "docs/volumes.md#older-mounts"},
 	[HEALTH_QUOTA] = {"quota", "docs/volumes.md#when-a-volume-is-full"},
@@ -130,6 +131,7 @@ void health_judge(const struct health_facts *facts, struct health *out)
 	if (facts->census) {
 		health__judge_kept(facts->census, out);
 		health__judge_placement(facts->census, out);
+		health__judge_large_places(facts, out);
 		health__judge_tokens(facts, out);
 		out->backlog = census_backlog(facts->census, 0);
 	}

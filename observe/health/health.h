@@ -41,6 +41,7 @@ enum health_trouble { /* causes stand before their effects */
 	HEALTH_SLOW,
 	HEALTH_VERSIONS,
 	HEALTH_PLACEMENT,
+	HEALTH_LARGE_PLACE,
 	HEALTH_SCRUB,
 	HEALTH_OLD_MOUNT,
 	HEALTH_QUOTA,

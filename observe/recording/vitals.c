@@ -152,6 +152,20 @@ static void put_moves(struct vitals *v, json_t *o)
 	vitals_put(o, "move_target", m.target);
 }
 
+static void put_large_places(struct vitals *v, json_t *o)
+{
+	struct kv_large_place of[GROUPS_MAX];
+	json_t *list = json_array();
+
+	kv_node_large_places(v->node, of);
+	for (int i = 0; i < (int)GROUPS_MAX; i++)
+		if (of[i].bytes > 0)
+			json_array_append_new(list, json_pack("{s:i, s:i, s:I}", "group", i, "place",
+							      (int)of[i].place, "bytes",
+							      (json_int_t)of[i].bytes));
+	json_object_set_new(o, "large_places", list);
+}
+
 static void put_clone(struct vitals *v, json_t *o)
 {
 	const char *address;
@@ -195,6 +209,7 @@ json_t *vitals_json(struct vitals *v, uint32_t window_s)
 	put_files(v, o);
 	put_scrubs(v, o);
 	put_moves(v, o);
+	put_large_places(v, o);
 	put_clone(v, o);
 	return o;
 }

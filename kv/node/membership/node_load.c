@@ -3,8 +3,10 @@
 #include "base/mem.h"
 #include "kv/lease_wire.h"
 #include "kv/node/node_internal.h"
+#include "kv/node/status/node_vitals.h"
 
 #define MEASURED_MS (KV_LOAD_WINDOW_MS / 2)
+#define LARGE_BYTES (64ull << 20) /* of a place; a quarter of the smallest disk that takes data */
 #define STABLE_NS   (FAILPOINT_TUNE("PAXFS_STABLE_MS", 90000) * NS_PER_MS)
 
 /* ---- calls ---- */
@@ -134,7 +136,8 @@ static void weigh(struct node_group *g, const struct node_shard *s)
 
 	g->load.weighs = true;
 	job->owner = g->replica;
-	job->weight = (struct kv_weight){.from = s->from, .to = s->to};
+	job->weight =
+		(struct kv_weight){.from = s->from, .to = s->to, .large_bytes_min = LARGE_BYTES};
 	job->done = keep_weight;
 	kv__node_schedule(g->node, job);
 }
@@ -204,6 +207,18 @@ static void describe(const struct node_group *g, uint64_t now_ns, struct kv_repo
 		kv_load_describe(&v, &r->shards[i]);
 		describe_bytes(g, &shards[i], &r->shards[i]);
 		out->load += r->shards[i].load;
+	}
+}
+
+void kv_node_large_places(const struct kv_node *n, struct kv_large_place out[GROUPS_MAX])
+{
+	memset(out, 0, sizeof(*out) * GROUPS_MAX);
+	for (uint32_t i = 0; i < n->load.shard_count; i++) {
+		const struct node_shard *s = &n->load.shards[i];
+		uint64_t bytes = led_group(n, s) ? kv__size_bytes(n, &s->weight.large_size) : 0;
+
+		if (bytes > out[s->group].bytes)
+			out[s->group] = (struct kv_large_place){s->weight.large, bytes};
 	}
 }
 

@@ -65,6 +65,12 @@ struct kv_move_vitals { /* of the node's moves of shards, the one longest withou
 };
 struct kv_move_vitals kv_node_move_vitals(struct kv_node *n);
 
+struct kv_large_place {
+	uint32_t place;
+	uint64_t bytes; /* an estimate; 0: no place stands out, or another node leads the group */
+};
+void kv_node_large_places(const struct kv_node *n, struct kv_large_place out[GROUPS_MAX]);
+
 /* The id of a node that runs twice, or 0. @address, of the refused process, is borrowed. */
 uint32_t kv_node_clone(const struct kv_node *n, const char **address);
 

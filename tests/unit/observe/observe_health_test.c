@@ -130,6 +130,30 @@ static void a_majority_on_one_machine_or_label(void)
 	expect("", HEALTH_OK, "; note: the label");
 }
 
+static void a_place_with_a_quarter_of_a_disk(void)
+{
+	static const char told[] = "{'large_places':[{'group':9,'place':1,'bytes':99999999999},{},"
+				   "{'group':0,'place':31,'bytes':1073741824}]}";
+	static struct kv_roster_node listed[4] = {{.id = 1}, {.id = 2}, {.id = 3}, {.id = 4}};
+	static struct kv_roster_group g = {.epoch = 2, .members = {3, {1, 2, 3}}};
+	static struct census c = {
+		.roster = {.version = 3, .level = 2, .replicas = 3, .nodes = listed, 4, &g, 1},
+		.has_papers = true};
+	static struct kv_group_report x = {KV_HOLDS_STATE, .epoch = 2, .level = KV_LEVEL};
+	static struct kv_report other = {KV_LEVEL, KV_LEVEL, .groups = &x, .group_count = 1}, small;
+
+	census = &c;
+	small = other;
+	small.disk_total = small.disk_free = 4 * GIB;
+	c.survey.of[1] = c.survey.of[3] = c.survey.of[4] = &other;
+	c.survey.of[2] = &small;
+	expect_ok(told);
+	small.disk_total = --small.disk_free;
+	expect(told, HEALTH_WARNING, "place 001f of group 0 holds 1.0G, 25% of the disk of node 2");
+	c.roster.node_count = 3;
+	expect(told, HEALTH_OK, "place 001f");
+}
+
 static void nodes_that_fail(void)
 {
 	expect_ok("");
@@ -450,6 +474,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(make_accounts, NULL, a_single_copy_is_a_note),
 	CHECK_TEST_WITH(make_well, NULL, a_handover_is_not_critical),
 	CHECK_TEST_WITH(make_well, NULL, backups_that_age),
+	CHECK_TEST_WITH(make_well, NULL, a_place_with_a_quarter_of_a_disk),
 	CHECK_TEST(figures_of_a_disk),
 	CHECK_TEST(new_groups_keep_the_last_scrub),
 	CHECK_TEST_WITH(make_well, NULL, snapshots_that_fail),

@@ -45,6 +45,38 @@ static void the_median_follows_the_bytes(void)
 	ef_close(&f);
 }
 
+static void a_large_place_is_found_beside_the_median(void)
+{
+	struct kv_weight w = {.from = 0, .to = 1000};
+	uint64_t dice = 1, value[32];
+	struct engine_fixture f;
+	struct engine_group *g;
+
+	ef_open_rocks(&f);
+	g = engine_group_open(f.engine, 1);
+	fill(g, 100, 130);
+	CHECK_OK(engine_flush(f.engine));
+	CHECK_OK(apply_weigh(g, &w));
+	CHECK_U64_EQ(w.large_size.bytes, 0);
+	engine_begin(g);
+	for (uint32_t i = 0; i < 10 * RECORDS; i++) {
+		for (unsigned k = 0; k < 32; k++)
+			value[k] = ef_random(&dice);
+		engine_put(g, TABLE_DATA, slice_of((uint8_t[]){0, 200, i >> 8, i}, 4),
+			   slice_of(value, sizeof(value)));
+	}
+	engine_commit(g, engine_applied(g) + 1);
+	CHECK_OK(engine_flush(f.engine));
+	CHECK_OK(apply_weigh(g, &w));
+	CHECK_INT_EQ(w.large, 200);
+	CHECK_TRUE(w.large_size.bytes > 420000 && w.large_size.bytes < 620000);
+	w.large_bytes_min = 1000000;
+	CHECK_OK(apply_weigh(g, &w));
+	CHECK_U64_EQ(w.large_size.bytes, 0);
+	engine_group_close(g);
+	ef_close(&f);
+}
+
 static void keep_old_values(struct store_engine *s, uint8_t place)
 {
 	static const uint8_t value[10000];
@@ -77,6 +109,7 @@ static void a_shard_weighs_what_snapshots_hold_of_it(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(the_median_follows_the_bytes),
+	CHECK_TEST(a_large_place_is_found_beside_the_median),
 	CHECK_TEST(a_shard_weighs_what_snapshots_hold_of_it),
 };
 CHECK_MAIN(tests)

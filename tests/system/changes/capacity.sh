@@ -1,0 +1,87 @@
+#!/bin/bash
+# Nodes use their disks well: an equal disk replaces a dead one, btrfs takes what df offers, and idle disks rest.
+# shellcheck source=tests/system/lib/space_lib.sh
+. "$(dirname "$0")/../lib/space_lib.sh"
+
+sizes_are_known() { holds groups "[.groups[].bytes] | add >= $(stored_mib) * 1000000"; }
+# shellcheck disable=SC2317 # runs in the background
+keep_writing() { # overwrites at full speed, and adds data until the store is full
+	local i=0
+	while [ -e "$T/working" ]; do
+		dd if="$T/pool" of="$MNT/d0/busy" bs=1M count=4 conv=notrunc status=none
+		put "$MNT" d0/more$((i += 1)) 1 || no_space "$T/dd.out"
+	done
+}
+
+test_an_equal_disk_replaces_a_dead_one_beside_a_writer() {
+	local offered writer before
+	new_store 1 ext4:450 ext4:450 ext4:450
+	offered=$(free_mib "$MNT")
+	head -c 4M "$T/pool" >"$MNT/d0/busy"
+	FILE_MIB=4 put_many old $((offered * 9 / 10))
+	before=$(stored_mib)
+	soon sizes_are_known
+	node_kill 3
+	make_disk 4 ext4:450
+	join 4
+	soon px nodes replace 3
+	touch "$T/working"
+	keep_writing &
+	writer=$!
+	exits 0 'holds nothing' px nodes replace 3 --wait
+	rm "$T/working"
+	wait $writer
+	note "of $offered MiB, $before were used at the start, and $(stored_mib) at the end"
+	all_on 1,2,4
+	node_kill 1
+	lead_all 4
+	nothing_lost
+}
+test_health_names_a_large_place() {
+	local i
+	new_store 1 tmpfs:450 tmpfs:450 tmpfs:450
+	another_mount nospread
+	for i in $(seq 128); do put "$MNT2" "d0/$i" 1; done
+	soon exits 0 'place [0-9a-f]{4} of group 1 holds' px health
+	make_disk 4 tmpfs:350
+	join 4
+	holds health 'any(.findings[]; .trouble == "large-place")'
+}
+test_a_replacement_moves_the_groups_that_fit() { # in the store of the last test
+	endpoints
+	node_kill 3
+	soon exits 1 'the groups that fit move away, but .* group 1 ' px nodes replace 3
+	exits 1 'no other node has space for group 1 ' px nodes replace 3 --wait
+	holds groups '[.groups[].members] == [[1, 2, 4], [1, 2, 3]]'
+	mount -o remount,size=450M "$T/data/n4"
+	soon all_on 1,2,4
+	nothing_lost
+}
+test_btrfs_takes_what_df_offers() {
+	new_store 2 btrfs:600
+	fill_as_offered "$MNT"
+	not_overfilled
+	nothing_lost
+}
+flushed_at() { stat -c %.Y "$T/data/n2/peers"; }
+has_flushed_since() { [ "$(flushed_at)" != "$1" ]; }
+rests() { # for longer than a renewal and its flush take
+	local before
+	before=$(flushed_at)
+	pass_seconds 17
+	! has_flushed_since "$before"
+}
+test_an_idle_mount_causes_no_flush() {
+	local before
+	new_store 1 tmpfs:450 tmpfs:450 tmpfs:450
+	soon rests
+	before=$(flushed_at)
+	touch "$MNT/file"
+	until_true 30 has_flushed_since "$before"
+	soon rests
+	before=$(flushed_at)
+	another_mount rw # its session changes only meta
+	until_true 30 has_flushed_since "$before"
+	clear_away
+}
+run_tests

@@ -6,12 +6,14 @@
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <inttypes.h>
+#include <linux/magic.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
@@ -138,22 +140,38 @@ static int write_all(int fd, const uint8_t *p, size_t len, uint64_t offset)
 	return 0;
 }
 
+/* All or nothing, before anything is written; where that is not supported, writing tells.
+ *
+ * btrfs frees an extent only when all of it is overwritten, and the log seldom fills a segment to its
+ * last block. So a segment that began as one extent would take twice its size. */
+static int allocate(int fd, uint64_t size)
+{
+	struct statfs fs;
+	int rc = 0;
+
+	if (fstatfs(fd, &fs) == 0 && (uint32_t)fs.f_type == BTRFS_SUPER_MAGIC) {
+		errno = ENOSPC;
+		return fs.f_bavail * (uint64_t)fs.f_bsize < size ? -1 : 0;
+	}
+	stack_signal_hold();
+	if (fallocate(fd, 0, 0, (off_t)size) != 0 && errno != EOPNOTSUPP && errno != ENOSYS)
+		rc = -1;
+	stack_signal_allow();
+	return rc;
+}
+
 /* Zeros are written, not only allocated: a later write changes no metadata. */
 static int zero_fill(int fd, uint64_t size)
 {
 	uint8_t *zeros = aligned_alloc(WAL_DEVICE_ALIGN, ZERO_CHUNK);
-	int rc = 0;
+	int rc;
 
 	if (zeros == NULL) {
 		errno = ENOMEM;
 		return -1;
 	}
 	memset(zeros, 0, ZERO_CHUNK);
-	stack_signal_hold();
-	/* All or nothing, before anything is written; where it is not supported, writing tells. */
-	if (fallocate(fd, 0, 0, (off_t)size) != 0 && errno != EOPNOTSUPP && errno != ENOSYS)
-		rc = -1;
-	stack_signal_allow();
+	rc = allocate(fd, size);
 	for (uint64_t at = 0; at < size && rc == 0; at += ZERO_CHUNK) {
 		uint64_t left = size - at;
 

@@ -10,7 +10,8 @@
 
 #define THRESHOLD                                                                                  \
 	1.03 /* disks of nearly one size are equal, and some file systems vary their size */
-#define LOG_BITS 16u
+#define LOG_BITS    16u
+#define SAFE_COPIES 3u /* a further one is not worth a full disk */
 
 /* ---- measures ---- */
 
@@ -140,7 +141,7 @@ uint32_t plan__choose_for_repair(const struct plan *p, const struct plan_group *
 	uint32_t best = plan__choose(p, g, m, at), fewest = UINT32_MAX;
 	double most = 0;
 
-	if (best || (at < m->count && plan__votes(plan__health(g, m->ids[at]))))
+	if (best || (at < m->count ? plan__votes(plan__health(g, m->ids[at])) : at >= SAFE_COPIES))
 		return best;
 	for (const struct plan_node *n = p->nodes; n < p->nodes_end; n++) {
 		uint32_t clashes = plan__clashes(p, m, at, n);

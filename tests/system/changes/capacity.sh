@@ -13,9 +13,9 @@ keep_writing() { # overwrites at full speed, and adds data until the store is fu
 	done
 }
 
-test_an_equal_disk_replaces_a_dead_one_beside_a_writer() {
+replaces_beside_a_writer() { # replaces_beside_a_writer GROUPS
 	local offered writer before
-	new_store 1 ext4:450 ext4:450 ext4:450
+	new_store "$1" ext4:450 ext4:450 ext4:450
 	offered=$(free_mib "$MNT")
 	head -c 4M "$T/pool" >"$MNT/d0/busy"
 	FILE_MIB=4 put_many old $((offered * 9 / 10))
@@ -37,6 +37,8 @@ test_an_equal_disk_replaces_a_dead_one_beside_a_writer() {
 	lead_all 4
 	nothing_lost
 }
+test_an_equal_disk_takes_one_large_group() { replaces_beside_a_writer 1; }
+test_an_equal_disk_takes_many_groups() { replaces_beside_a_writer 16; }
 test_health_names_a_large_place() {
 	local i
 	new_store 1 tmpfs:450 tmpfs:450 tmpfs:450

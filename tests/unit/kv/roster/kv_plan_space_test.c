@@ -288,6 +288,11 @@ static void equal_disks_take_the_copies_of_a_single_node(void)
 	pw_set_members(1, &(struct kv_members){1, {pw_leader(1)}});
 	settle();
 	CHECK_INT_EQ(pw.roster.groups[1].members.count, 3);
+	join_with(1000 * MIB);
+	join_with(1000 * MIB);
+	pw.roster.replicas = 5;
+	settle();
+	CHECK_INT_EQ(pw.roster.groups[1].members.count, 3);
 }
 
 static void only_a_missing_copy_needs_no_margin(void)

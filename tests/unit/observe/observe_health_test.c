@@ -151,7 +151,8 @@ static void a_place_with_a_quarter_of_a_disk(void)
 	small.disk_total = --small.disk_free;
 	expect(told, HEALTH_WARNING, "place 001f of group 0 holds 1.0G, 25% of the disk of node 2");
 	c.roster.node_count = 3;
-	expect(told, HEALTH_OK, "place 001f");
+	expect_ok(told);
+	CHECK_CONTAINS(health.notes[health.note_count - 1].text, "place 001f");
 }
 
 static void nodes_that_fail(void)

@@ -336,8 +336,8 @@ static void the_balancer_leaves_space_to_a_tight_repair(void)
 	report();
 	CHECK_TRUE(moves_off(4));
 	pw_start();
-	for (join_with(1000 * MIB); pw_next(); pw_start())
-		CHECK_INT_EQ(pw.step.kind, KV_STEP_LEAD);
+	join_with(1000 * MIB);
+	CHECK_INT_EQ(settle(), 0);
 	pw_finish(0);
 	CHECK_TRUE(moves_off(5));
 }

@@ -42,9 +42,9 @@ test_an_equal_disk_takes_many_groups() { replaces_beside_a_writer 16; }
 test_health_names_a_large_place() {
 	local i
 	new_store 1 tmpfs:450 tmpfs:450 tmpfs:450
-	another_mount nospread
-	for i in $(seq 128); do put "$MNT2" "d0/$i" 1; done
-	soon exits 0 'place [0-9a-f]{4} of group 1 holds' px health
+	touch "$MNT"/d0/{1..128} # empty files stay with their directory
+	for i in $(seq 128); do put "$MNT" "d0/$i" 1; done
+	soon holds health 'any(.notes[]; test("place [0-9a-f]{4} of group 1 holds"))'
 	make_disk 4 tmpfs:350
 	join 4
 	holds health 'any(.findings[]; .trouble == "large-place")'

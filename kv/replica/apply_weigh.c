@@ -70,6 +70,11 @@ static int find_large(struct engine_group *g, struct kv_weight *w)
 	uint8_t from[2], to[2];
 	double most = 0;
 
+	if (w->to == w->from + 1) {
+		w->large = w->from;
+		w->large_size = w->size;
+		return 0;
+	}
 	for (uint32_t i = 1; i < LARGE_PARTS; i++) {
 		struct quantile q = find_quantile(g, w, (double)i / LARGE_PARTS);
 

@@ -41,6 +41,7 @@ static void the_median_follows_the_bytes(void)
 	w = (struct kv_weight){.from = 139, .to = 140};
 	CHECK_OK(apply_weigh(g, &w));
 	CHECK_TRUE(w.size.keys == RECORDS && w.median == TXN_PLACES);
+	CHECK_TRUE(w.large == 139 && w.large_size.keys == RECORDS);
 	engine_group_close(g);
 	ef_close(&f);
 }

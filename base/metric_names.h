@@ -23,10 +23,14 @@
 	X(peer_info, GAUGE, "peer", "version", "Always 1. The label holds the other node's version") \
 	X(connections, GAUGE, NULL, NULL, "Connections from clients and other nodes") \
 	X(refusals, COUNTER, "reason", NULL, "Callers that the node has refused") \
-	X(disk_size_bytes, GAUGE, NULL, NULL, "Size of the file system under the data directory") \
+	X(disk_size_bytes, GAUGE, NULL, NULL, "Size of the file system of --blocks, or else of --data") \
 	X(disk_free_bytes, GAUGE, NULL, NULL, "Free space of that file system") \
 	X(disk_writable_bytes, GAUGE, NULL, NULL, "New data that the node can still take") \
 	X(disk_exhausted, GAUGE, NULL, NULL, "1 if the node counts as down for lack of space") \
+	X(data_disk_size_bytes, GAUGE, NULL, NULL, "Size of the file system of --data") \
+	X(data_disk_free_bytes, GAUGE, NULL, NULL, "Free space of the file system of --data") \
+	X(data_disk_short, GAUGE, NULL, NULL, "1 if a node with --blocks has under 4 GiB for --data") \
+	X(blocks_disk_stall_seconds, GAUGE, NULL, NULL, "Age of the oldest call to the --blocks disk") \
 	X(stored_bytes, GAUGE, "part", NULL, "Disk space that the log and the engine use") \
 	X(block_file_bytes, GAUGE, "state", NULL, "Space in the block files") \
 	X(block_file_io_bytes, COUNTER, "kind", NULL, \

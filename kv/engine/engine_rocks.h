@@ -327,7 +327,6 @@ bool rocks__lend(struct engine *e, uint64_t bytes);
 
 /* ---- engine_rocks_space.c ---- */
 
-uint64_t rocks__disk_id(const char *dir); /* 0: not known */
 uint64_t rocks__unflushed(struct rocks *r); /* as in struct engine_space */
 void rocks__space(struct engine *e, struct engine_space *out);
 /* The same, and all of @seen but the time. False: nothing is known of the disk. */

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/disk_id.h"
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/err.h"
@@ -343,7 +344,7 @@ int rocks__open_db(struct rocks *r, const struct engine_config *cfg, struct msg 
 		err = prepare_files(r->dir, m);
 	if (err)
 		return err;
-	r->disk_id = rocks__disk_id(r->dir);
+	r->disk_id = disk_id(r->dir);
 	r->memtable_max = memtable_max(memory);
 	rocks__reserve_open(r, cfg->reserve_bytes);
 	r->cache = cache_new((size_t)(memory / 2));

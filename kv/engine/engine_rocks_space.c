@@ -1,13 +1,7 @@
 /* The figures of engine_space(). */
 #include <rocksdb/c.h>
 
-#include <fcntl.h>
-#include <linux/btrfs.h>
-#include <stdio.h>
-#include <sys/ioctl.h>
-#include <sys/stat.h>
 #include <sys/statvfs.h>
-#include <unistd.h>
 
 #include "kv/engine/engine_rocks.h"
 #include "kv/engine/engine_rocks_calls.h"
@@ -15,46 +9,6 @@
 /* A flush writes more than the memtables hold: headers and references of blobs, ends of files. */
 #define FLUSH_MORE_PART	 32u
 #define FLUSH_MORE_BYTES (64u << 10)
-
-/* FNV-1a */
-static uint64_t mix(uint64_t h, const void *p, size_t len)
-{
-	const uint8_t *b = p;
-
-	for (size_t i = 0; i < len; i++)
-		h = (h ^ b[i]) * 0x100000001b3ull;
-	return h;
-}
-
-/* Each subvolume of a btrfs has its own device number, but all share the free space. */
-static uint64_t mix_file_system(uint64_t h, const char *dir, dev_t device)
-{
-	struct btrfs_ioctl_fs_info_args info = {0};
-	int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	bool is_btrfs = fd >= 0 && ioctl(fd, BTRFS_IOC_FS_INFO, &info) == 0;
-
-	if (fd >= 0)
-		close(fd);
-	return is_btrfs ? mix(h, info.fsid, sizeof(info.fsid)) : mix(h, &device, sizeof(device));
-}
-
-/* One file system of one running kernel. */
-uint64_t rocks__disk_id(const char *dir)
-{
-	char boot[64] = "";
-	struct stat st;
-	FILE *f;
-
-	if (stat(dir, &st) != 0)
-		return 0;
-	f = fopen("/proc/sys/kernel/random/boot_id", "re");
-	if (f) {
-		if (!fgets(boot, sizeof(boot), f))
-			boot[0] = '\0';
-		fclose(f);
-	}
-	return mix_file_system(mix(0xcbf29ce484222325ull, boot, strlen(boot)), dir, st.st_dev);
-}
 
 uint64_t rocks__unflushed(struct rocks *r)
 {

@@ -59,6 +59,7 @@ struct kv_node_config {
 	const char *listen;	/* "host:port" or "unix:/path"; port 0 is allowed */
 	const char *advertise;	/* how others reach it; NULL: the listening address */
 	const char *dir;	/* data directory, created if missing */
+	const char *blocks;	/* a directory on another disk, for the block files; NULL: as before */
 	const char *join;	/* addresses of other nodes, comma-separated; may be NULL */
 	uint64_t memory_bytes;	/* engine budget; 0 = default */
 	uint64_t log_bytes;	/* log budget; 0 = default */

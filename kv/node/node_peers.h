@@ -43,6 +43,7 @@ struct node_peer { /* another node of the roster */
 	struct peer_clock clock;
 	struct space_credit credit; /* of this connection */
 	uint64_t disk;		    /* in its last account */
+	uint64_t data_disk;	    /* if `disk` has only its block files; else 0 */
 	uint64_t asks_ns;	    /* when it last asked for this node's account; or 0 */
 	uint64_t report_ns; /* for a rebuild of this node's engine: when its last report came, */
 	uint8_t stands_in[GROUPS_MAX]; /* and what that said: enum stand_in of node_rebuild.c */

@@ -163,6 +163,7 @@ void kv_node_free(struct kv_node *n)
 	mem_free((char *)n->cfg.listen);
 	mem_free((char *)n->cfg.advertise);
 	mem_free((char *)n->cfg.dir);
+	mem_free((char *)n->cfg.blocks);
 	mem_free((char *)n->cfg.join);
 	mem_free((char *)n->cfg.label);
 	mem_free((char *)n->cfg.machine);

@@ -41,6 +41,15 @@ struct space_credit { /* what this node knows of a member's disk, also of its ow
 	bool untold; /* it has answered without an account */
 };
 
+struct space_blocks { /* the ledger of a second disk, which has only the block files */
+	bool counts;	  /* false: the node has one disk, and the rest is zero */
+	bool data_short;  /* the first disk has so little left that it bounds `writable`, too */
+	bool data_limits; /* it is the lower bound */
+	int64_t balance;  /* with the free cells; less all that is on its way, also by transfers */
+	uint64_t writable; /* by this disk alone */
+	uint64_t data_kept; /* of the first disk's surplus: a learner must leave it to the writers */
+};
+
 struct space_ledger { /* of this node */
 	struct space_credit own;
 	struct space_wait log; /* for its own log */
@@ -55,6 +64,7 @@ struct space_ledger { /* of this node */
 	uint64_t budget;   /* of the log */
 	uint64_t segment;  /* bytes of one; the unit of all margins */
 	uint64_t total, free; /* of the disk; both 0: not known */
+	struct space_blocks blocks;
 };
 
 struct space_figures { /* one look at the disk, and at all that will write to it */
@@ -69,6 +79,14 @@ struct space_figures { /* one look at the disk, and at all that will write to it
 	bool starved;		    /* a flush waits for space */
 	bool refuses;		    /* the log or a replica refuses entries */
 	bool lacks;		    /* a replica cannot fetch a state */
+};
+
+struct space_block_figures { /* one look at the second disk */
+	uint64_t share, data_share; /* this node's part of the free space here, and on the first disk */
+	uint64_t data_total;	    /* its part of the first disk's size */
+	uint64_t free_cells, dropped, unflushed; /* as in struct cell_stats */
+	uint64_t pending;			 /* logged or fetched, but in no cell yet */
+	uint64_t fetching;			 /* in place of that of struct space_figures */
 };
 
 struct space_orders { /* to the node */
@@ -98,6 +116,10 @@ static inline bool space_is_recent(uint64_t then_ns, uint64_t now_ns, uint64_t s
 struct space_orders space_plan(struct space_ledger *s, const struct space_figures *f,
 			       struct kv_account *a);
 void space_settle(const struct space_ledger *s, const struct space_figures *f, struct kv_account *a);
+/* Turns the settled account of the first disk into that of both. Returns how much the block files may
+ * grow. */
+uint64_t space_add_blocks(struct space_ledger *s, const struct space_block_figures *b,
+			  struct kv_account *a);
 bool space_is_ample(const struct space_ledger *s, const struct kv_account *a);
 /* May this node log @bytes of new data that a leader sends? @needed: the group's majority needs it. */
 bool space_takes(const struct space_ledger *s, uint64_t bytes, bool needed);

@@ -7,6 +7,8 @@
 #define AMPLE	    64u /* segments */
 #define LEFT_PART   4	/* of a segment: the balance that a member's transfer leaves */
 #define SHRUNK_PART 4u	/* of a group; a smaller difference may be an error of the estimates */
+#define DATA_SHORT  256u /* segments on the first of two disks */
+#define KEPT_PART   8u	 /* of that disk's size */
 
 static uint64_t positive(int64_t n)
 {
@@ -61,6 +63,7 @@ struct space_orders space_plan(struct space_ledger *s, const struct space_figure
 	uint64_t share = f->free / a->sharers, kept;
 	struct space_orders o;
 
+	s->blocks = (struct space_blocks){0};
 	s->reserve = f->reserve / 2;
 	s->balance = (int64_t)share - (int64_t)(f->reserve_missing + f->pending);
 	s->prepared = f->prepared;
@@ -89,6 +92,30 @@ void space_settle(const struct space_ledger *s, const struct space_figures *f, s
 			positive(a->exhausted ? s->balance + (int64_t)s->reserve : s->balance / 2);
 }
 
+/* Only blocks go to the second disk, so its free cells are as good as free space. Nobody knows which
+ * disk the next write needs, so a short first disk must have space for all of it. */
+uint64_t space_add_blocks(struct space_ledger *s, const struct space_block_figures *b,
+			  struct kv_account *a)
+{
+	struct space_blocks *x = &s->blocks;
+	uint64_t data_free = a->writable + a->garbage, blocks_free;
+
+	s->fetching = b->fetching;
+	x->counts = true;
+	x->balance = (int64_t)(b->share + b->free_cells) - (int64_t)(b->pending + b->fetching);
+	x->writable = positive(x->balance - segments(s, SPACE_MARGIN) - (int64_t)s->prepared);
+	blocks_free = x->writable + b->dropped;
+	x->data_kept = u64_min(b->data_total / KEPT_PART, AMPLE * s->segment);
+	x->data_short = b->data_share < DATA_SHORT * s->segment || !space_is_ample(s, a);
+	x->data_limits = a->exhausted || (x->data_short && data_free < blocks_free);
+	a->writable = x->data_short ? u64_min(a->writable, x->writable) : x->writable;
+	a->garbage = (x->data_short ? u64_min(data_free, blocks_free) : blocks_free) - a->writable;
+	/* Pending data may replace other data, or need no cell. */
+	a->freeing |= (b->unflushed > 0 && x->writable < SPACE_RECOVERED * s->segment) ||
+		      (b->pending > s->segment / 16 && x->writable < b->pending);
+	return positive((int64_t)b->share - segments(s, SPACE_FLOOR)) / 2;
+}
+
 bool space_is_ample(const struct space_ledger *s, const struct kv_account *a)
 {
 	return !a->known || a->writable >= AMPLE * s->segment;
@@ -101,12 +128,29 @@ bool space_takes(const struct space_ledger *s, uint64_t bytes, bool needed)
 	return s->balance - segments(s, SPACE_FLOOR) >= (int64_t)(bytes + s->prepared);
 }
 
+/* A source does not say how much of its state is blocks. So the second disk must have space for all of
+ * it, and the transfer ends before the rest fills the first. Later @bytes are never blocks. */
+static bool fits_two_disks(const struct space_ledger *s, bool learner, bool begins, uint64_t bytes)
+{
+	int64_t data = learner ? s->surplus - (int64_t)s->blocks.data_kept
+			       : s->balance - segments(s, SPACE_RECOVERED);
+	int64_t blocks = s->blocks.balance - segments(s, SPACE_FLOOR);
+
+	if (!begins)
+		return data >= (int64_t)bytes && blocks >= 0;
+	return data >= 0 && blocks >= (int64_t)bytes && (!learner || s->blocks.writable >= bytes);
+}
+
 /* A learner takes only what writers could. A member may use the margin, for its old state goes
  * then. */
 bool space_fits(const struct space_ledger *s, bool learner, bool begins, uint64_t bytes)
 {
 	int64_t least = learner ? segments(s, SPACE_RECOVERED) : segments(s, 1) / LEFT_PART;
 
+	if (s->blocks.counts && fits_two_disks(s, learner, begins, bytes))
+		return true;
+	if (s->blocks.counts && learner) /* a member's blocks may also go to the engine */
+		return false;
 	return learner && begins ? s->surplus >= (int64_t)bytes
 				 : s->balance - least >= (int64_t)(bytes + s->fetching);
 }

@@ -180,6 +180,9 @@ static void judge(struct round *r, struct console_view *out)
 	facts.electing = health_is_electing(&r->way->elections, &r->reach, r->began_ns);
 	health_judge(&facts, &r->health);
 	json_object_set_new(out->common, "scrub", health_scrub_json(vitals));
+	json_object_set_new(out->common, "nodes",
+			    console__nodes(&r->census, &r->answers[DECISIONS], r->way->hosts));
+	health_put_disks(json_object_get(out->common, "nodes"), vitals);
 	json_decref(vitals);
 }
 
@@ -202,8 +205,6 @@ static void survey(struct round *r, struct console_view *out)
 	console__volumes(kv_node_last_volumes(r->way->node), r->way->paths, out);
 	vitals_put(out->common, "total_bytes", r->space.total);
 	vitals_put(out->common, "free_bytes", r->space.free);
-	json_object_set_new(out->common, "nodes",
-			    console__nodes(c, &r->answers[DECISIONS], r->way->hosts));
 	json_object_set_new(out->common, "groups", console__groups(c));
 	json_object_set_new(out->common, "shards", console__shards(c));
 	json_object_set_new(out->common, "shard_count", json_integer(c->roster.shard_count));

@@ -96,6 +96,9 @@ json_t *health_snapshots_json(const json_t *vitals);
 
 /* Adds "disk_full_percent", "disk_writable_bytes" and "disk_exhausted", as far as they are known. */
 void health_put_space(json_t *node, const struct kv_report *r);
+/* Adds "disks": {"data", "blocks"}, each {"total_bytes", "free_bytes", "stall_seconds"}, to those of
+ * @nodes that have --blocks. It knows them by their "id". */
+void health_put_disks(json_t *nodes, const json_t *vitals);
 
 json_t *health_backlog_json(struct census_backlog b); /* {"bytes", "seconds"}; the caller's */
 

@@ -70,6 +70,8 @@ static const json_t *highest(const json_t *all, const char *field)
 
 static void judge_disk(const json_t *v, uint32_t node, struct health *h)
 {
+	const char *disk = get(v, "blocks_total") ? "--data disk" : "disk";
+
 	if (get(v, "files_damaged") > 0)
 		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
 			     "node %u has damaged files, and may not start again: keep it running "
@@ -77,15 +79,29 @@ static void judge_disk(const json_t *v, uint32_t node, struct health *h)
 			     node);
 	else if (get(v, "damages") > 0)
 		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
-			     "the disk of node %u returns damaged data", node);
+			     "%s disk of node %u returns damaged data",
+			     get(v, "blocks_total") ? "a" : "the", node);
 	if (get(v, "log_stall_s") >= LOG_STALL_S)
 		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
-			     "the disk of node %u stalls: a write has waited for %lld s", node,
+			     "the %s of node %u stalls: a write has waited for %lld s", disk, node,
 			     get(v, "log_stall_s"));
 	else if (get(v, "syncs") >= OFTEN && get(v, "sync_ms") >= SYNC_MS)
 		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
-			     "the disk of node %u is slow: a write takes %lld ms", node,
+			     "the %s of node %u is slow: a write takes %lld ms", disk, node,
 			     get(v, "sync_ms"));
+}
+
+static void judge_blocks_disk(const json_t *v, uint32_t node, struct health *h)
+{
+	if (get(v, "blocks_stall_s") >= KV_BLOCKS_STALL_S)
+		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
+			     "the --blocks disk of node %u stalls: a call has waited for %lld s", node,
+			     get(v, "blocks_stall_s"));
+	if (get(v, "blocks_unused"))
+		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
+			     "the --blocks disk of node %u gets no new data: it needs ext4 or XFS "
+			     "without reflink copies of its files, and a store of level 4 or later",
+			     node);
 }
 
 static void judge_progress(const json_t *v, uint32_t node, struct health *h)
@@ -142,6 +158,31 @@ static void judge_scrubs(const json_t *v, struct health *h)
 }
 
 /* ---- all nodes ---- */
+
+static json_t *disk_json(json_int_t total, json_int_t left, json_int_t stall_s)
+{
+	return json_pack("{s:I, s:I, s:I}", "total_bytes", total, "free_bytes", left, "stall_seconds",
+			 stall_s);
+}
+
+static json_t *disks_json(const json_t *v)
+{
+	return json_pack(
+		"{s:o, s:o}", "data",
+		disk_json(get(v, "data_total"), get(v, "data_free"), get(v, "log_stall_s")), "blocks",
+		disk_json(get(v, "blocks_total"), get(v, "blocks_free"), get(v, "blocks_stall_s")));
+}
+
+void health_put_disks(json_t *nodes, const json_t *vitals)
+{
+	for (size_t i = 0; i < json_array_size(vitals); i++) {
+		const json_t *v = json_array_get(vitals, i);
+
+		for (size_t j = 0; get(v, "blocks_total") && j < json_array_size(nodes); j++)
+			if (get(json_array_get(nodes, j), "id") == node_of(v))
+				json_object_set_new(json_array_get(nodes, j), "disks", disks_json(v));
+	}
+}
 
 json_t *health_scrub_json(const json_t *vitals)
 {
@@ -424,6 +465,7 @@ void health__judge_vitals(const struct health_facts *f, struct health *h)
 		const json_t *v = json_array_get(f->vitals, i);
 
 		judge_disk(v, node_of(v), h);
+		judge_blocks_disk(v, node_of(v), h);
 		judge_progress(v, node_of(v), h);
 		judge_files(v, node_of(v), h);
 		judge_scrubs(v, h);

@@ -174,6 +174,22 @@ static void put_clone(struct vitals *v, json_t *o)
 	json_object_set_new(o, "clone_at", json_string(address));
 }
 
+static void put_disks(struct vitals *v, json_t *o)
+{
+	struct kv_disks d = kv_node_disks(v->node);
+
+	if (d.blocks_total == 0)
+		return;
+	vitals_put(o, "data_total", d.data_total);
+	vitals_put(o, "data_free", d.data_free);
+	vitals_put(o, "data_short", d.data_short);
+	vitals_put(o, "data_limits", d.data_limits);
+	vitals_put(o, "blocks_total", d.blocks_total);
+	vitals_put(o, "blocks_free", d.blocks_free);
+	vitals_put(o, "blocks_stall_s", d.blocks_stall_ns / NS_PER_S);
+	vitals_put(o, "blocks_unused", d.blocks_unused);
+}
+
 json_t *vitals_json(struct vitals *v, uint32_t window_s)
 {
 	const struct vitals_second *then = back(v, window_s);
@@ -206,6 +222,7 @@ json_t *vitals_json(struct vitals *v, uint32_t window_s)
 	vitals_put(o, "doubt_group", now.doubt_group);
 	vitals_put(o, "conns", now.conns);
 	vitals_put(o, "conns_max", now.conns_max);
+	put_disks(v, o);
 	put_files(v, o);
 	put_scrubs(v, o);
 	put_moves(v, o);

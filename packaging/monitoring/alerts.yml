@@ -78,6 +78,26 @@ groups:
             Run `paxfs health`. Free space on that disk outside the store, or enlarge the disk.
             See docs/troubleshooting.md#full
 
+      - alert: PaxfsDataDiskShort
+        expr: paxfs_data_disk_short == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The --data disk of {{ $labels.instance }} limits what its --blocks disk takes"
+          description: >-
+            Run `paxfs health`. Delete small files, or enlarge the --data disk.
+            See docs/hard-disks.md#when-a-disk-fails
+
+      - alert: PaxfsBlocksDiskStalls
+        expr: paxfs_blocks_disk_stall_seconds > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has waited {{ $value | humanizeDuration }} for its --blocks disk"
+          description: >-
+            Check the kernel's log. If the disk fails, stop the node, and run `paxfs nodes replace`.
+            See docs/hard-disks.md#when-a-disk-fails
+
       - alert: PaxfsSyncSlow
         expr: |
           histogram_quantile(0.99, rate(paxfs_log_sync_seconds_bucket[5m])) > 0.25

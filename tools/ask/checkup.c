@@ -6,7 +6,7 @@
 
 #define LOOK_NS (100 * NS_PER_MS)
 
-static int ask_vitals(const struct reach_way *w, struct reach *r, uint32_t window_s, json_t *out)
+int checkup_ask_vitals(const struct reach_way *w, struct reach *r, uint32_t window_s, json_t *out)
 {
 	struct asking a = {w->loop, w->transport, KV_VITALS, .wait_ns = w->wait_ns};
 	char window[16];
@@ -51,7 +51,7 @@ static int look(const struct reach_way *w, uint32_t window_s, struct checkup *ou
 	f.census = out->census;
 	f.vitals = vitals = json_array();
 	begin_ns = now_ns(w);
-	err = ask_vitals(w, &out->reach, window_s, vitals);
+	err = checkup_ask_vitals(w, &out->reach, window_s, vitals);
 	f.asking_ms = (now_ns(w) - begin_ns) / NS_PER_MS;
 	if (err)
 		checkup_release(out);

@@ -48,6 +48,8 @@ static bool load(unsigned number, struct node_service *n)
 	line = strstr(text, NODE_SERVICE_START);
 	loaded = word_behind(line, NODE_SERVICE_START, n->address, sizeof(n->address)) &&
 		 word_behind(line, " --data ", n->dir, sizeof(n->dir));
+	if (!word_behind(text, NODE_SERVICE_BLOCKS, n->blocks, sizeof(n->blocks)))
+		n->blocks[0] = '\0';
 	mem_free(text);
 	return loaded;
 }

@@ -11,6 +11,8 @@
 #define NODE_SERVICE_STATE   "/var/lib/paxfs"
 #define NODE_SERVICE_DROP_IN "setup.conf"
 #define NODE_SERVICE_START   "\nExecStart=paxfs node --listen " /* ADDRESS --data DIR follow */
+/* DIR follows. The command lacks this option, so that version 0.5.0 can run the service. */
+#define NODE_SERVICE_BLOCKS "\n# --blocks "
 
 struct node_service {
 	unsigned number;   /* its first port: above all ids, which name services made by hand */
@@ -18,6 +20,7 @@ struct node_service {
 	char drop_ins[64]; /* the directory of NODE_SERVICE_DROP_IN */
 	char settings[32]; /* its file in SERVICE_SETTINGS */
 	char address[ADDRESS_SIZE_MAX], dir[PATH_MAX];
+	char blocks[PATH_MAX]; /* or "" */
 };
 
 void node_service_name(struct node_service *n, unsigned number);

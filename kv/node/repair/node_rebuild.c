@@ -364,7 +364,7 @@ static bool awaits_trim(struct kv_node *n)
 	struct cell_stats cells = kv__cells_stats(n);
 	struct msg m;
 
-	if (check_space(n, 0, &m) == 0 ||
+	if (n->space.blocks.counts || check_space(n, 0, &m) == 0 ||
 	    check_space(n, (cells.free + cells.dropped) * CELL_SIZE, &m) != 0)
 		return false;
 	n->space.unfit_ns = env_mono_ns(n->env);

@@ -166,6 +166,7 @@ static void put_cells(const struct kv_node *n, struct metrics *m)
 static void put_storage(struct kv_node *n, struct metrics *m)
 {
 	const struct kv_account *account = kv__space_look(n, KV_SPACE_OLD_NS);
+	struct kv_disks disks = kv_node_disks(n);
 	struct engine_stats engine;
 	struct wal_stats wal;
 
@@ -177,7 +178,12 @@ static void put_storage(struct kv_node *n, struct metrics *m)
 		metrics_put(m, METRIC_disk_writable_bytes, NULL, NULL,
 			    account->exhausted ? 0 : kv_account_free(account));
 		metrics_put(m, METRIC_disk_exhausted, NULL, NULL, account->exhausted);
+		metrics_put(m, METRIC_data_disk_size_bytes, NULL, NULL, disks.data_total);
+		metrics_put(m, METRIC_data_disk_free_bytes, NULL, NULL, disks.data_free);
+		metrics_put(m, METRIC_data_disk_short, NULL, NULL, disks.data_short);
 	}
+	metrics_put_seconds(m, METRIC_blocks_disk_stall_seconds, NULL,
+			    metric_seconds(disks.blocks_stall_ns));
 	metrics_put(m, METRIC_stored_bytes, "log", NULL, wal.bytes_live);
 	metrics_put(m, METRIC_stored_bytes, "engine", NULL, engine.disk_bytes);
 	metrics_put(m, METRIC_memory_bytes, "engine", NULL, engine.memory_bytes);

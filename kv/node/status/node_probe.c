@@ -2,6 +2,7 @@
  * anyway.
  *
  *   KV_OBSERVE "probe" -> wall clock u64 | version | account, if it has one
+ *                         | id of the --data disk u64, if the account is of two disks
  *
  * The offset assumes that both ways take equally long (Cristian, 1989). */
 #include <stdio.h>
@@ -68,6 +69,8 @@ bool kv__probe_answer(struct kv_node *n, const struct kv_caller *c, struct slice
 	enc_str(&b, PAXFS_VERSION);
 	if (account->known)
 		kv_account_encode(&b, account);
+	if (account->known && n->cells.data_disk)
+		enc_u64(&b, n->cells.data_disk);
 	kv__answer(n, c, buf_ok(&b) ? 0 : ERR_NOMEM, 0, buf_slice(&b));
 	buf_release(&b);
 	return true;
@@ -101,6 +104,7 @@ void kv__probe_hear(struct node_peer *p, struct slice answer)
 	kv__credit_heard(p->node, &p->credit, &account);
 	p->credit.untold = !account.known;
 	p->disk = account.disk;
+	p->data_disk = !d.err && dec_rest(&d).len > 0 ? dec_u64(&d) : 0;
 	if (!d.err)
 		kv__clock_hear(p, theirs, round_trip);
 	if (d.err || round_trip > ROUND_TRIP_NS_MAX)

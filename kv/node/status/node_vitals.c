@@ -1,6 +1,7 @@
 #include "kv/node/status/node_vitals.h"
 
 #include "base/u64.h"
+#include "kv/node/block_disk.h"
 #include "kv/node/node_file_check.h"
 #include "kv/node/node_internal.h"
 
@@ -64,6 +65,26 @@ uint32_t kv_node_clone(const struct kv_node *n, const char **address)
 
 	*address = p ? p->clones.seen_at : "";
 	return p ? p->id : 0;
+}
+
+struct kv_disks kv_node_disks(struct kv_node *n)
+{
+	const struct space_blocks *ledger = &n->space.blocks;
+	struct block_disk_look blocks;
+	struct engine_space data;
+
+	if (!n->cells.disk)
+		return (struct kv_disks){.data_total = n->space.total, .data_free = n->space.free};
+	blocks = block_disk_look(n->cells.disk);
+	engine_space(n->engine, &data);
+	return (struct kv_disks){.data_total = data.total,
+				 .data_free = data.free,
+				 .blocks_total = blocks.total,
+				 .blocks_free = blocks.free,
+				 .blocks_stall_ns = blocks.stall_ns,
+				 .data_short = ledger->data_short,
+				 .data_limits = ledger->data_limits || !ledger->counts,
+				 .blocks_unused = !kv__blocks_are_used(n)};
 }
 
 struct kv_stalls kv_node_stalls(struct kv_node *n)

@@ -74,6 +74,17 @@ void kv_node_large_places(const struct kv_node *n, struct kv_large_place out[GRO
 /* The id of a node that runs twice, or 0. @address, of the refused process, is borrowed. */
 uint32_t kv_node_clone(const struct kv_node *n, const char **address);
 
+#define KV_BLOCKS_STALL_S 5 /* of one call; a sync of scattered cells takes a hard disk seconds */
+
+struct kv_disks { /* bytes */
+	uint64_t data_total, data_free;
+	uint64_t blocks_total, blocks_free; /* without --blocks, these and the rest are zero */
+	uint64_t blocks_stall_ns;
+	bool data_short, data_limits; /* as in struct space_blocks */
+	bool blocks_unused;	      /* new blocks go to the engine */
+};
+struct kv_disks kv_node_disks(struct kv_node *n);
+
 struct kv_stalls { /* how long each thread has been at its present job */
 	uint64_t log_ns, apply_ns, flush_ns;
 };

@@ -83,6 +83,13 @@ function diskText(node) {
 	return `disk ${node.disk_full_percent ?? '?'}\u00a0% full · ${left}`;
 }
 
+// Only a node with --blocks tells of its two disks.
+function twoDisks(node) {
+	return Object.entries(node.disks ?? {}).map(([option, disk]) => [`--${option} disk`,
+		`${size(disk.free_bytes)} of ${size(disk.total_bytes)} free` +
+		(disk.stall_seconds > 1 ? `, stalls for ${duration(disk.stall_seconds)}` : '')]);
+}
+
 function nodeCard(node, isSmall, ui, attributes) {
 	const share = `leads ${node.copies.filter(copy => copy.role === 'leads').length} of ${node.copies.length}`;
 	const title = `Node ${node.id}${node.host ? ` on ${node.host}` : ''}, ${node.word}, ${share}`;
@@ -94,6 +101,7 @@ function nodeCard(node, isSmall, ui, attributes) {
 		!isSmall && node.note && h('span', {}, sentence(node.note)),
 		!isSmall && node.up && h('span.soft.foot', {}, `${share} · ${number(node.load)} calls/s`),
 		!isSmall && node.up && h('span.soft', {}, diskText(node)),
+		!isSmall && twoDisks(node).map(([name, text]) => h('span.soft', {}, `${name}: ${text}`)),
 		node.up && node.disk_full_percent !== undefined && h('meter', {
 			max: 100, high: 85, optimum: 0, value: node.disk_full_percent, title: diskText(node),
 		}));
@@ -112,7 +120,8 @@ function nodeDetail(node) {
 			'calls/s': node.up && number(node.load),
 			'data (estimate)': size(node.bytes),
 			'on disk': node.up && size(node.disk_used_bytes),
-			free: node.up && `${size(node.disk_free_bytes)} of ${size(node.disk_total_bytes)}`,
+			...Object.fromEntries(twoDisks(node)),
+			free: node.up && !node.disks && `${size(node.disk_free_bytes)} of ${size(node.disk_total_bytes)}`,
 			writable: node.disk_writable_bytes !== undefined && size(node.disk_writable_bytes),
 			...Object.fromEntries(ROLES.map(role => [role, groupsAs(role) || null])),
 		}),

@@ -102,6 +102,18 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'paxfs_blocks_disk_stall_seconds{job="a",instance="n1"}'
+        values: 4x9 30+60x9 0x30
+      - series: 'paxfs_data_disk_short{job="a",instance="n1"}'
+        values: 0x19 1x14 0x15
+    promql_expr_test:
+      - {eval_time: 13m, exp_samples: [], expr: *firing }
+      - {eval_time: 16m, exp_samples: [{labels: '{alertname="PaxfsBlocksDiskStalls"}', value: 1}], expr: *firing }
+      - {eval_time: 32m, exp_samples: [{labels: '{alertname="PaxfsDataDiskShort"}', value: 1}], expr: *firing }
+      - {eval_time: 36m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
       - series: 'paxfs_log_stall_seconds{job="a",instance="n1"}'
         values: 0.01x9 30+60x9 0x10
     promql_expr_test:

@@ -10,6 +10,7 @@
 #include "admin/admin.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/node/block_dir.h"
 #include "tools/ask/interrupt.h"
 #include "tools/cli/cli_admin.h"
 #include "tools/cli/steering.h"
@@ -150,12 +151,15 @@ static int check_nested(const struct node_service *outer)
 {
 	size_t len = strlen(outer->dir);
 
-	for (struct node_service n = {0}; node_service_next(&n);)
-		if (strncmp(n.dir, outer->dir, len) == 0 && n.dir[len] == '/')
+	for (struct node_service n = {0}; node_service_next(&n);) {
+		bool has_blocks = node_data_is_within(n.blocks, outer->dir);
+
+		if (has_blocks || (strncmp(n.dir, outer->dir, len) == 0 && n.dir[len] == '/'))
 			return cli_error(
 				CLI_FAILED,
 				"another node keeps its data in %s: leave out --delete-data",
-				n.dir);
+				has_blocks ? n.blocks : n.dir);
+	}
 	return CLI_OK;
 }
 
@@ -170,6 +174,23 @@ static void note_departure(int dir)
 	close(fd);
 }
 
+/* Only the links lead to the block files, so those go first. The operator may have removed the files
+ * of an earlier node. */
+static int delete_blocks(const struct leave *l, int dir, uid_t uid)
+{
+	struct msg m = {""};
+	int err = node_data_delete_blocks(dir, BLOCK_DIR_OLD_LINK, uid, &m);
+
+	if (!err || err == ERR_NOT_FOUND)
+		err = node_data_delete_blocks(dir, BLOCK_DIR_LINK, uid, &m);
+	if (!err)
+		return CLI_OK;
+	if (l->forced)
+		return cli_error(CLI_OK, "%s", m.text);
+	return cli_error(CLI_FAILED, "%s; %s, and repeat this command; --force leaves them there",
+			 m.text, err == ERR_NOT_FOUND ? "mount their disk" : "correct that");
+}
+
 static int delete_data(const struct leave *l, int dir)
 {
 	const struct passwd *user = getpwnam(NODE_SERVICE_USER);
@@ -181,7 +202,9 @@ static int delete_data(const struct leave *l, int dir)
 			       l->service.dir);
 	} else if (user) {
 		note_departure(dir);
-		node_data_delete(dir, user->pw_uid);
+		rc = delete_blocks(l, dir, user->pw_uid);
+		if (rc == CLI_OK)
+			node_data_delete(dir, user->pw_uid);
 	}
 	if (lock >= 0)
 		close(lock);
@@ -229,6 +252,8 @@ static int leave_machine(const struct leave *l, int dir)
 		return CLI_FAILED;
 	if (n->number && remove_service(n) != CLI_OK)
 		return CLI_FAILED;
+	if (n->blocks[0] && !node_data_is_blank(n->blocks))
+		fprintf(stderr, "kept %s, which may hold block files\n", n->blocks);
 	if (dir < 0)
 		return l->deletes
 			       ? cli_error(CLI_FAILED, "no data in %s: nothing is deleted", n->dir)
@@ -289,7 +314,7 @@ int cmd_leave(int argc, char **argv)
 	const struct cli_option options[] = {
 		{"-d, --data DIR", "the node's data directory, if this machine has several",
 		 .text = &l.dir, .offers = "@dirs"},
-		{"--delete-data", "also delete the node's files in that directory",
+		{"--delete-data", "also delete the node's files there, and in its --blocks",
 		 .set = &l.deletes},
 		{"--force",
 		 "if the store cannot drain the node, leave without a\n"

@@ -431,6 +431,10 @@ static const struct cli_option options[] = {
 	 .text = &parsed.cfg.advertise},
 	{"-d, --data DIR", "data directory, created if it is missing", .text = &parsed.cfg.dir,
 	 .offers = "@dirs"},
+	{"--blocks DIR",
+	 "keep the data of large files on this other disk, with\n"
+	 "ext4 or XFS; later starts remember it",
+	 .text = &parsed.cfg.blocks, .offers = "@dirs"},
 	{"-j, --join A,B,C", "addresses of other nodes", .text = &parsed.cfg.join},
 	{"--token-file FILE",
 	 "a token from `paxfs access grant`, to enter a closed\n"

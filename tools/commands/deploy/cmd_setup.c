@@ -21,6 +21,7 @@
 #include "base/child.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/node/block_dir.h"
 #include "net/net.h"
 #include "tools/ask/interrupt.h"
 #include "tools/ask/probe_port.h"
@@ -34,27 +35,31 @@
 #define LOOK_MS 50
 
 static const char help_setup[] =
-	"usage: paxfs setup [--data DIR] [--listen ADDRESS]\n\n"
+	"usage: paxfs setup [--data DIR] [--blocks DIR] [--listen ADDRESS]\n\n"
 	"Starts the first node of a closed store as a service, and makes root its admin.\n"
 	"Prints tokens for two more nodes and a mount. A second run completes an\n"
 	"interrupted one, and replaces the tokens that are still unused.\n\n";
 static const char help_join[] =
-	"usage: paxfs join [--data DIR] [--listen ADDRESS] [--token-file FILE]\n\n"
+	"usage: paxfs join [--data DIR] [--blocks DIR] [--listen ADDRESS]\n"
+	"                  [--token-file FILE]\n\n"
 	"Adds a node to a store, as a service. It needs a token from `paxfs setup` or\n"
 	"`paxfs access grant node`. A second run completes an interrupted one.\n\n";
 
+struct taken_dir { /* that goes to the service's user */
+	int fd;
+	struct stat before;
+	bool made, was_blank;
+};
+
 struct setup {
-	const char *command, *listen, *data, *label;
+	const char *command, *listen, *data, *blocks, *label;
 	const char *token_file; /* NULL for `setup` */
 	struct access_args access;
 	struct kv_token token;
 	struct node_service node;
 	uid_t uid;
 	gid_t gid;
-	int dir_fd;	    /* of the directory that was checked */
-	char opened[32];    /* a path that leads to dir_fd */
-	struct stat before; /* of the directory */
-	bool made, was_blank;
+	struct taken_dir data_dir, blocks_dir;
 	bool node_failed; /* in its first run, and by itself */
 };
 
@@ -92,6 +97,14 @@ static int keep_service(struct setup *s, const struct node_service *old)
 {
 	bool is_lost = !service_has_file(old->dir, "node");
 
+	if (s->blocks && strcmp(s->node.blocks, old->blocks) != 0)
+		return cli_error(CLI_FAILED,
+				 "the node in %s has other settings, and keeps its block files in %s: "
+				 "leave out --blocks, or first run `paxfs leave%s --data %s`",
+				 old->dir, old->blocks[0] ? old->blocks : old->dir,
+				 is_lost ? " --force" : "", old->dir);
+	if (!s->blocks && old->blocks[0] && data_disks_mount(old->blocks) != CLI_OK)
+		return CLI_FAILED;
 	if (node_service_port(s->node.address) == 0)
 		node_service_set_port(s->node.address, node_service_port(old->address));
 	if (!s->listen || strcmp(s->node.address, old->address) == 0) {
@@ -141,35 +154,79 @@ static int check_label(const struct setup *s)
 			 s->node.settings, s->label);
 }
 
-static int choose_directory(struct setup *s)
+static int choose_directory(const struct setup *s, const char *option, const char *path,
+			    char out[PATH_MAX])
 {
 	static const char *const hidden[] = {"/home", "/root", "/run", "/tmp", "/var/tmp", "/dev"};
-	char usual[sizeof(NODE_SERVICE_STATE) + 16];
-	const char *path = s->data ? s->data : usual;
 	bool made;
 
-	snprintf(usual, sizeof(usual), NODE_SERVICE_STATE "/%u", first_port(s));
 	if (path[0] == '/' && data_disks_mount(path) != CLI_OK)
 		return CLI_FAILED;
 	(void)mkdir(NODE_SERVICE_STATE, 0755);
 	made = mkdir(path, 0700) == 0;
-	if ((!made && errno != EEXIST) || !realpath(path, s->node.dir))
+	if ((!made && errno != EEXIST) || !realpath(path, out))
 		return cli_error(CLI_FAILED, "%s: %s", path, strerror(errno));
 	if (made) /* only to learn its full path: checks follow */
-		(void)rmdir(s->node.dir);
-	if (strpbrk(s->node.dir, " \t\r\n\"'\\$%"))
-		return cli_usage(s->command, "--data must have no blank, quote, \\, $ or %%");
-	for (size_t i = 0; i < sizeof(hidden) / sizeof(hidden[0]); i++) {
-		size_t len = strlen(hidden[i]);
-
-		if (strncmp(s->node.dir, hidden[i], len) == 0 && strchr("/", s->node.dir[len]))
+		(void)rmdir(out);
+	if (strpbrk(out, " \t\r\n\"'\\$%"))
+		return cli_usage(s->command, "%s must have no blank, quote, \\, $ or %%", option);
+	for (size_t i = 0; i < sizeof(hidden) / sizeof(hidden[0]); i++)
+		if (node_data_is_within(out, hidden[i]))
 			return cli_usage(s->command, "the service cannot keep data in %s",
 					 hidden[i]);
-	}
-	return strcmp(path, s->node.dir) == 0 ? CLI_OK : data_disks_mount(s->node.dir);
+	return strcmp(path, out) == 0 ? CLI_OK : data_disks_mount(out);
 }
 
-static int take_directory(struct setup *s)
+static int choose_directories(struct setup *s)
+{
+	char usual[sizeof(NODE_SERVICE_STATE) + 16];
+	struct node_service *n = &s->node;
+	int rc;
+
+	snprintf(usual, sizeof(usual), NODE_SERVICE_STATE "/%u", first_port(s));
+	rc = choose_directory(s, "--data", s->data ? s->data : usual, n->dir);
+	if (rc != CLI_OK || !s->blocks)
+		return rc;
+	rc = choose_directory(s, "--blocks", s->blocks, n->blocks);
+	if (rc == CLI_OK &&
+	    (node_data_is_within(n->blocks, n->dir) || node_data_is_within(n->dir, n->blocks)))
+		return cli_usage(s->command, "--data and --blocks must not contain each other");
+	return rc;
+}
+
+static int take_directory(const struct setup *s, const char *path, struct taken_dir *d)
+{
+	char opened[32];
+
+	d->made = mkdir(path, 0700) == 0;
+	d->fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (d->fd < 0 || fstat(d->fd, &d->before) != 0)
+		return cli_error(CLI_FAILED, "%s: %s", path, strerror(errno));
+	snprintf(opened, sizeof(opened), "/proc/self/fd/%d/.", d->fd);
+	d->was_blank = node_data_is_blank(opened);
+	if (d->before.st_uid == s->uid)
+		return CLI_OK;
+	if (!d->was_blank)
+		return cli_error(CLI_FAILED, "%s is not an empty directory", path);
+	if (fchmod(d->fd, 0700) != 0 || fchown(d->fd, s->uid, s->gid) != 0)
+		return cli_error(CLI_FAILED, "%s: %s", path, strerror(errno));
+	return CLI_OK;
+}
+
+/* An interrupted run may have made the link. The node's user could change it, so root must name it. */
+static int check_one_disk(const struct setup *s)
+{
+	char *linked = block_dir_of_link(s->data_dir.fd, BLOCK_DIR_LINK);
+	int rc = CLI_OK;
+
+	if (linked && !service_has_file(s->node.drop_ins, NODE_SERVICE_DROP_IN))
+		rc = cli_error(CLI_FAILED, "the node in %s has its block files in %s: give --blocks",
+			       s->node.dir, linked);
+	mem_free(linked);
+	return rc;
+}
+
+static int take_directories(struct setup *s)
 {
 	const struct passwd *user = getpwnam(NODE_SERVICE_USER);
 
@@ -177,18 +234,15 @@ static int take_directory(struct setup *s)
 		return cli_error(CLI_FAILED, "there is no user paxfs: run systemd-sysusers");
 	s->uid = user->pw_uid;
 	s->gid = user->pw_gid;
-	s->made = mkdir(s->node.dir, 0700) == 0;
-	s->dir_fd = open(s->node.dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (s->dir_fd < 0 || fstat(s->dir_fd, &s->before) != 0)
-		return cli_error(CLI_FAILED, "%s: %s", s->node.dir, strerror(errno));
-	snprintf(s->opened, sizeof(s->opened), "/proc/self/fd/%d/.", s->dir_fd);
-	s->was_blank = node_data_is_blank(s->opened);
-	if (s->before.st_uid == s->uid)
-		return CLI_OK;
-	if (!s->was_blank)
-		return cli_error(CLI_FAILED, "%s is not an empty directory", s->node.dir);
-	if (fchmod(s->dir_fd, 0700) != 0 || fchown(s->dir_fd, s->uid, s->gid) != 0)
-		return cli_error(CLI_FAILED, "%s: %s", s->node.dir, strerror(errno));
+	if (take_directory(s, s->node.dir, &s->data_dir) != CLI_OK)
+		return CLI_FAILED;
+	if (!s->node.blocks[0])
+		return check_one_disk(s);
+	if (take_directory(s, s->node.blocks, &s->blocks_dir) != CLI_OK)
+		return CLI_FAILED;
+	if (s->blocks_dir.before.st_dev == s->data_dir.before.st_dev)
+		cli_error(0, "%s lies on the --data disk: is the --blocks disk mounted?",
+			  s->node.blocks);
 	return CLI_OK;
 }
 
@@ -248,12 +302,15 @@ static int check_membership(struct setup *s)
 /* ---- after a failure ---- */
 
 /* The directory was blank, so the node has made all that its user owns. */
-static bool restore_directory(const struct setup *s)
+static void restore_directory(const struct setup *s, const char *path, const struct taken_dir *d)
 {
-	node_data_delete(s->dir_fd, s->uid);
-	return fchown(s->dir_fd, s->before.st_uid, s->before.st_gid) == 0 &&
-	       fchmod(s->dir_fd, s->before.st_mode & ALLPERMS) == 0 &&
-	       node_data_is_blank(s->node.dir) && (!s->made || rmdir(s->node.dir) == 0);
+	node_data_delete(d->fd, s->uid);
+	if (fchown(d->fd, d->before.st_uid, d->before.st_gid) == 0 &&
+	    fchmod(d->fd, d->before.st_mode & ALLPERMS) == 0 && node_data_is_blank(path) &&
+	    (!d->made || rmdir(path) == 0))
+		fprintf(stderr, "%s %s again\n", d->made ? "removed" : "emptied", path);
+	else
+		cli_error(0, "%s still has files, which this run may not have made", path);
 }
 
 /* check_store() has seen that no older pin has the address. */
@@ -291,10 +348,10 @@ static void give_back_directory(const struct setup *s)
 	}
 	if (!s->token_file)
 		unpin(s);
-	if (!restore_directory(s))
-		cli_error(0, "%s still has files, which this run may not have made", s->node.dir);
-	else
-		fprintf(stderr, "%s %s again\n", s->made ? "removed" : "emptied", s->node.dir);
+	(void)node_data_delete_blocks(s->data_dir.fd, BLOCK_DIR_LINK, s->uid, NULL);
+	if (s->blocks_dir.was_blank)
+		restore_directory(s, s->node.blocks, &s->blocks_dir);
+	restore_directory(s, s->node.dir, &s->data_dir);
 }
 
 /* ---- the first run ---- */
@@ -302,6 +359,9 @@ static void give_back_directory(const struct setup *s)
 static void exec_node(struct setup *s, const struct child *c, int ready)
 {
 	char fd[16], token[KV_TOKEN_SIZE];
+	const char *pairs[] = {"--blocks", s->node.blocks, s->label ? "--label" : NULL, s->label,
+			       NULL,	   NULL};
+	const char *const *more = s->node.blocks[0] ? pairs : pairs + 2;
 
 	snprintf(fd, sizeof(fd), "%d", ready);
 	if (dup2(memfd_create("token", MFD_CLOEXEC), 0) < 0 ||
@@ -312,7 +372,7 @@ static void exec_node(struct setup *s, const struct child *c, int ready)
 	child_follow_parent(c);
 	execl("/proc/self/exe", "paxfs", "node", "--listen", s->node.address, "--data", s->node.dir,
 	      "--ready-fd", fd, s->token_file ? "--token-file=/proc/self/fd/0" : "--id=1",
-	      s->label ? "--label" : NULL, s->label, (char *)NULL);
+	      more[0], more[1], more[2], more[3], (char *)NULL);
 }
 
 /* After an interrupted join, a node may have an id and report that before it is a member. */
@@ -396,17 +456,29 @@ static int first_run(struct setup *s)
 
 /* ---- the service ---- */
 
+/* With the "-", a missing directory lets the node run, which then names it. */
+static char *drop_in_text(const struct node_service *n)
+{
+	char *blocks = mem_must_printf(NODE_SERVICE_BLOCKS "%s\n[Unit]\nRequiresMountsFor=%s\n\n"
+							   "[Service]\nReadWritePaths=-%s\n",
+				       n->blocks, n->blocks, n->blocks);
+	char *text = mem_must_printf("[Unit]\nRequiresMountsFor=%s\n\n"
+				     "[Service]\nType=notify\nTimeoutStartSec=infinity\n"
+				     "ReadWritePaths=%s\nExecStart=" NODE_SERVICE_START
+				     "%s --data %s $OPTIONS\n%s",
+				     n->dir, n->dir, n->address, n->dir, n->blocks[0] ? blocks : "");
+
+	mem_free(blocks);
+	return text;
+}
+
 static int install(struct setup *s)
 {
 	const char *dir = s->node.drop_ins;
 	char *settings = mem_must_printf(
 		"# more options of `paxfs node`, separated by spaces\nOPTIONS=%s%s\n",
 		s->label ? "--label " : "", s->label ? s->label : "");
-	char *text = mem_must_printf("[Unit]\nRequiresMountsFor=%s\n\n"
-				     "[Service]\nType=notify\nTimeoutStartSec=infinity\n"
-				     "ReadWritePaths=%s\nExecStart=" NODE_SERVICE_START
-				     "%s --data %s $OPTIONS\n",
-				     s->node.dir, s->node.dir, s->node.address, s->node.dir);
+	char *text = drop_in_text(&s->node);
 	struct service_file files[] = {
 		{.dir = dir, .name = NODE_SERVICE_DROP_IN, .text = text},
 		{.dir = SERVICE_SETTINGS, .name = s->node.settings, .text = settings}};
@@ -429,19 +501,21 @@ static int install(struct setup *s)
 	    !service_has_file(s->node.dir, "cluster") && !service_ctl("is-active", s->node.unit))
 		(void)service_ctl("stop", s->node.unit);
 	if (rc == CLI_OK)
-		rc = take_directory(s);
+		rc = take_directories(s);
 	if (rc == CLI_OK &&
 	    !(service_has_file(dir, files->name) && service_has_file(s->node.dir, "cluster")))
 		rc = first_run(s);
 	if (rc == CLI_OK) {
-		fprintf(stderr, "the node at %s keeps its data in %s\n", s->node.address,
-			s->node.dir);
+		fprintf(stderr, "the node at %s keeps its data in %s%s%s\n", s->node.address,
+			s->node.dir, s->node.blocks[0] ? " and " : "", s->node.blocks);
 		rc = service_install(s->node.unit, files, 2);
 	}
-	if (rc != CLI_OK && s->was_blank && !service_ctl("is-active", s->node.unit))
+	if (rc != CLI_OK && s->data_dir.was_blank && !service_ctl("is-active", s->node.unit))
 		give_back_directory(s);
-	if (s->dir_fd >= 0)
-		close(s->dir_fd);
+	if (s->data_dir.fd >= 0)
+		close(s->data_dir.fd);
+	if (s->blocks_dir.fd >= 0)
+		close(s->blocks_dir.fd);
 	mem_free(text);
 	mem_free(settings);
 	return rc;
@@ -523,7 +597,7 @@ static int run(struct setup *s)
 	if (rc == CLI_OK)
 		rc = node_service_lock();
 	if (rc == CLI_OK)
-		rc = choose_directory(s);
+		rc = choose_directories(s);
 	if (rc == CLI_OK)
 		rc = choose_service(s);
 	s->access.options.endpoints = s->node.address;
@@ -534,6 +608,8 @@ static int run(struct setup *s)
 	json_put_text(s->access.result, "unit", s->node.unit);
 	json_put_text(s->access.result, "address", s->node.address);
 	json_put_text(s->access.result, "data", s->node.dir);
+	if (s->node.blocks[0])
+		json_put_text(s->access.result, "blocks", s->node.blocks);
 	rc = s->token_file ? CLI_OK : access_as_admin(&s->access, offer_all);
 	if (rc == CLI_OK && s->access.options.json)
 		rc = json_print(json_incref(s->access.result), JSON_COMPACT);
@@ -543,7 +619,8 @@ static int run(struct setup *s)
 int cmd_setup(int argc, char **argv)
 {
 	struct setup s = {.command = argv[0],
-			  .dir_fd = -1,
+			  .data_dir.fd = -1,
+			  .blocks_dir.fd = -1,
 			  .token_file = strcmp(argv[0], "join") == 0 ? "-" : NULL,
 			  .access.options.timeout_ns = 30 * NS_PER_S};
 	struct cli_client_options *o = &s.access.options;
@@ -552,6 +629,10 @@ int cmd_setup(int argc, char **argv)
 		 .text = &s.token_file, .offers = "@files", .commands = "join"},
 		{"-d, --data DIR", "data directory (default " NODE_SERVICE_STATE "/PORT)",
 		 .text = &s.data, .offers = "@dirs"},
+		{"--blocks DIR",
+		 "keep the data of large files on this other disk, with\n"
+		 "ext4 or XFS: a hard disk beside the SSD of --data",
+		 .text = &s.blocks, .offers = "@dirs"},
 		{"-l, --listen ADDRESS",
 		 "HOST or HOST:PORT (default: this machine's address,\n"
 		 "port " ADDRESS_DEFAULT_PORT "; `join --data` takes the next free one)",

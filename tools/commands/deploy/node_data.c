@@ -2,18 +2,22 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <ftw.h>
 #include <grp.h>
 #include <pwd.h>
 #include <stdio.h>
+#include <sys/file.h>
 #include <sys/fsuid.h>
 #include <unistd.h>
 
 #include "admin/admin.h"
 #include "base/address_list.h"
+#include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "kv/node/datadir.h"
+#include "kv/node/block_dir.h"
+#include "tools/cli/caller.h"
 #include "tools/cli/node_service.h"
 #include "tools/cli/own_node.h"
 
@@ -55,6 +59,11 @@ void node_data_extend_pin(const char *known, const char *more)
 }
 
 /* ---- deleting ---- */
+
+bool node_data_is_within(const char *path, const char *dir)
+{
+	return strncmp(path, dir, strlen(dir)) == 0 && strchr("/", path[strlen(dir)]);
+}
 
 bool node_data_is_blank(const char *dir)
 {
@@ -111,6 +120,40 @@ void node_data_delete(int dir_fd, uid_t uid)
 	(void)setfsuid(0);
 }
 
+static int delete_blocks(int dir_fd, const char *link, const char *path, uid_t uid, struct msg *m)
+{
+	int fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC), err = 0;
+
+	if (fd < 0)
+		return msg_set(m, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, "%s", strerror(errno));
+	if (flock(fd, LOCK_EX | LOCK_NB) != 0)
+		err = msg_set(m, ERR_LOCKED, "a node still uses them");
+	else
+		node_data_delete(fd, uid);
+	(void)setfsuid(uid);
+	if (!err && (rmdir(path) != 0 || syncfs(fd) != 0 || unlinkat(dir_fd, link, 0) != 0))
+		err = msg_set(m, ERR_IO, "%s", strerror(errno));
+	close(fd);
+	return err;
+}
+
+/* The node's user chooses where the link leads, so each step has only that user's rights. */
+int node_data_delete_blocks(int dir_fd, const char *link, uid_t uid, struct msg *m)
+{
+	char *path = block_dir_of_link(dir_fd, link);
+	int err;
+
+	if (!path)
+		return 0;
+	(void)setfsuid(uid);
+	err = delete_blocks(dir_fd, link, path, uid, m);
+	(void)setfsuid(0);
+	if (err)
+		(void)msg_wrap(m, err, "cannot delete the block files in %s", path);
+	mem_free(path);
+	return err;
+}
+
 /* ---- a run by hand ---- */
 
 /* NULL unless the services' user owns @dir. */
@@ -135,6 +178,19 @@ static bool root_ran_last(const char *dir)
 	return did;
 }
 
+static void add_chown(const char *dir, struct msg *m)
+{
+	char *link = mem_must_printf("%s/" BLOCK_DIR_LINK, dir);
+	char *blocks = block_dir_of_link(AT_FDCWD, link);
+	char *quoted = blocks ? caller_quoted(blocks) : NULL;
+
+	msg_add(m, "run `chown -R " NODE_SERVICE_USER ": %s%s%s`", dir, quoted ? " " : "",
+		quoted ? quoted : "");
+	mem_free(quoted);
+	mem_free(blocks);
+	mem_free(link);
+}
+
 int node_data_become_owner(const char *dir, bool mounts)
 {
 	const struct passwd *user = geteuid() == 0 ? service_user_of(dir) : NULL;
@@ -142,9 +198,10 @@ int node_data_become_owner(const char *dir, bool mounts)
 	if (!user)
 		return CLI_OK;
 	if (mounts || root_ran_last(dir)) {
-		log_warn("running as root: before a service uses this directory, run `chown "
-			 "-R " NODE_SERVICE_USER ": %s`",
-			 dir);
+		struct msg step = {""};
+
+		add_chown(dir, &step);
+		log_warn("running as root: before a service uses this directory, %s", step.text);
 		return CLI_OK;
 	}
 	if (setgroups(0, NULL) != 0 || setgid(user->pw_gid) != 0 || setuid(user->pw_uid) != 0)
@@ -159,8 +216,8 @@ void node_data_advise_owner(const char *dir, struct msg *m)
 	const struct passwd *user =
 		strcasestr(m->text, strerror(EACCES)) ? service_user_of(dir) : NULL;
 
-	if (user && user->pw_uid == geteuid())
-		msg_add(m,
-			"; if root has made files there, run `chown -R " NODE_SERVICE_USER ": %s`",
-			dir);
+	if (!user || user->pw_uid != geteuid())
+		return;
+	msg_add(m, "; if root has made files there, ");
+	add_chown(dir, m);
 }

@@ -23,9 +23,13 @@ void node_data_release(struct node_data *d);		       /* takes a zeroed one */
 /* If root has pinned a store at the address @known, adds @more to that pin. */
 void node_data_extend_pin(const char *known, const char *more);
 
+bool node_data_is_within(const char *path, const char *dir); /* or is @dir; both are real paths */
 bool node_data_is_blank(const char *dir);
 /* Removes all that @uid owns below @dir_fd, except on other disks and in lost+found. */
 void node_data_delete(int dir_fd, uid_t uid);
+/* The same for the directory of --blocks to which @link in @dir_fd leads, if there is such a link; the
+ * link goes last. ERR_NOT_FOUND: that directory is missing. ERR_LOCKED, ERR_IO. */
+int node_data_delete_blocks(int dir_fd, const char *link, uid_t uid, struct msg *m);
 /* If root runs a node in a directory of the services' user, the process becomes that user: the
  * service could not open root's files. It stays root if it @mounts, or if root has already run the
  * node. Returns an exit code, and has told any failure. */

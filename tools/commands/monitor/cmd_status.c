@@ -4,11 +4,12 @@
 
 #include "base/err.h"
 #include "observe/health/health.h"
-#include "tools/ask/census.h"
+#include "tools/ask/checkup.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 #include "tools/output/status_json.h"
 #include "tools/output/status_text.h"
+#include "tools/output/table.h"
 
 #define LOOK_NS (100 * NS_PER_MS)
 
@@ -49,6 +50,50 @@ static void print_access(const struct reach *r, enum kv_door door)
 		status_paragraph(stdout, m.text);
 }
 
+static uint64_t figure(const json_t *node, const char *disk, const char *field)
+{
+	const json_t *figures = json_object_get(json_object_get(node, "disks"), disk);
+
+	return (uint64_t)json_integer_value(json_object_get(figures, field));
+}
+
+static void print_disks(const json_t *nodes)
+{
+	static const struct table t =
+		TABLE(1, {"disks of", -9}, {"--data", 8}, {"free", 7}, {"stall s", 7},
+		      {"--blocks", 10}, {"free", 7}, {"stall s", 7});
+	bool any = false;
+
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		const json_t *n = json_array_get(nodes, i);
+
+		if (!json_object_get(n, "disks"))
+			continue;
+		if (!any) {
+			putchar('\n');
+			table_head(stdout, &t);
+		}
+		any = true;
+		table_row(stdout, &t,
+			  CELLS(CELL("node %lld", json_integer_value(json_object_get(n, "id"))),
+				CELL_SIZE(figure(n, "data", "total_bytes")),
+				CELL_SIZE(figure(n, "data", "free_bytes")),
+				CELL_NUMBER(figure(n, "data", "stall_seconds")),
+				CELL_SIZE(figure(n, "blocks", "total_bytes")),
+				CELL_SIZE(figure(n, "blocks", "free_bytes")),
+				CELL_NUMBER(figure(n, "blocks", "stall_seconds"))));
+	}
+}
+
+static void add_disks(const struct reach_way *way, struct reach *r, json_t *nodes)
+{
+	json_t *vitals = json_array();
+
+	(void)checkup_ask_vitals(way, r, 1, vitals);
+	health_put_disks(nodes, vitals);
+	json_decref(vitals);
+}
+
 /* Right after a start or an election, a member's first answer may still be on its way. */
 static void await_contact(struct census *c)
 {
@@ -71,6 +116,7 @@ static int run(struct cli_session *s, void *ctx)
 	enum kv_door door;
 	struct census *c;
 	struct reach r;
+	json_t *root;
 	int err = reach_ask(&way, &r, &m), rc = CLI_OK;
 
 	(void)ctx;
@@ -89,15 +135,17 @@ static int run(struct cli_session *s, void *ctx)
 	door = door_of(&r, s->keyring->trust.who.door);
 	if (door == KV_DOOR_OPEN && !s->options->json)
 		cli_error(0, KEYRING_OPEN_STORE);
+	root = status_json(&r, door, copies.text);
+	add_disks(&way, &r, json_object_get(root, "nodes"));
 	if (s->options->json) {
-		json_t *root = status_json(&r, door, copies.text);
-
 		json_object_set_new(root, "backlog", health_backlog_json(backlog));
 		if (upgrade.text[0])
 			json_put_text(root, "upgrade", upgrade.text);
 		rc = json_print(root, JSON_INDENT(2));
 	} else {
 		status_text(stdout, &r);
+		print_disks(json_object_get(root, "nodes"));
+		json_decref(root);
 		print_access(&r, door);
 		status_paragraph(stdout, upgrade.text);
 		status_paragraph(stdout, copies.text);

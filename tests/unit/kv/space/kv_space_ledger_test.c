@@ -148,12 +148,65 @@ static void the_audit_finds_wrong_accounts(void)
 	CHECK_ABORTS(audit, NULL);
 }
 
+static uint64_t look_at_two(uint64_t data_free, struct space_block_figures b)
+{
+	look((struct space_figures){.free = data_free}, 1, 1);
+	b.data_share = data_free;
+	return space_add_blocks(&ledger, &b, &account);
+}
+
+static void two_disks_give_one_account(void)
+{
+	static const struct {
+		uint64_t data_free;
+		struct space_block_figures in;
+		uint64_t writable, garbage, growth;
+		bool data_limits, freeing;
+	} rows[] = {
+		{25600, {.share = 900100, .dropped = 7}, 899800, 7, 450000, false, false},
+		{25599, {.share = 900100, .dropped = 7}, 23899, 0, 450000, true, false},
+		{2000, {.share = 1300, .dropped = 900}, 1000, 400, 600, true, false},
+		{2000, {.share = 1300, .pending = 30, .fetching = 200}, 770, 0, 600, false, false},
+		{25600, {.share = 300}, 0, 0, 100, false, false},
+		{25600, {.free_cells = 500}, 200, 0, 0, false, false},
+		{25600, {.dropped = 500, .unflushed = 500}, 0, 500, 0, false, true},
+		{25600, {.share = 400, .pending = 100}, 0, 0, 150, false, true},
+	};
+
+	for (size_t i = 0; i < ROWS(rows); i++) {
+		CHECK_U64_EQ(look_at_two(rows[i].data_free, rows[i].in), rows[i].growth);
+		CHECK_U64_EQ(account.writable, rows[i].writable);
+		CHECK_U64_EQ(account.garbage, rows[i].garbage);
+		CHECK_INT_EQ(ledger.blocks.data_limits, rows[i].data_limits);
+		CHECK_INT_EQ(account.freeing, rows[i].freeing);
+		CHECK_TRUE(!account.exhausted);
+	}
+}
+
+static void a_state_may_be_larger_than_the_first_disk(void)
+{
+	const struct space_block_figures large = {.share = 90000, .data_total = 800, .fetching = 40000};
+
+	(void)look_at_two(700, large);
+	CHECK_TRUE(space_fits(&ledger, true, true, 49700) && !space_fits(&ledger, true, true, 49701));
+	CHECK_TRUE(space_fits(&ledger, false, true, 49900) && !space_fits(&ledger, false, true, 49901));
+	CHECK_TRUE(space_fits(&ledger, false, false, 500) && !space_fits(&ledger, false, false, 501));
+	(void)look_at_two(699, large);
+	CHECK_TRUE(!space_fits(&ledger, true, false, 0) && space_fits(&ledger, false, false, 0));
+	(void)look_at_two(199, large);
+	CHECK_TRUE(!space_fits(&ledger, false, false, 0));
+	(void)look_at_two(2000, (struct space_block_figures){0});
+	CHECK_TRUE(!space_fits(&ledger, true, true, 1000) && space_fits(&ledger, false, true, 1000));
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(figures_give_accounts),
 	CHECK_TEST(only_a_shrunk_group_on_a_full_disk_borrows),
 	CHECK_TEST_WITH(setup, NULL, the_node_gets_its_orders),
 	CHECK_TEST_WITH(setup, NULL, exhaustion_ends_with_space_or_time),
 	CHECK_TEST_WITH(setup, NULL, entries_and_states_fit_to_the_byte),
+	CHECK_TEST_WITH(setup, NULL, two_disks_give_one_account),
+	CHECK_TEST_WITH(setup, NULL, a_state_may_be_larger_than_the_first_disk),
 	CHECK_TEST_WITH(setup, NULL, the_audit_finds_wrong_accounts),
 };
 CHECK_MAIN(tests)

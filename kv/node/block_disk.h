@@ -1,0 +1,26 @@
+/* The disk of --blocks while the node runs: a device that knows how long its calls wait, and that
+ * ends the process when the disk goes (TWO_DISKS.md). Shared inside kv/node/ only. */
+#ifndef PAXFS_KV_NODE_BLOCK_DISK_H
+#define PAXFS_KV_NODE_BLOCK_DISK_H
+
+#include "cell/cell_device.h"
+#include "kv/node/datadir.h"
+
+struct block_disk;
+
+struct block_disk_look {
+	const char *path; /* borrowed */
+	uint64_t id;	  /* as of disk_id() */
+	uint64_t total, free;
+	uint64_t stall_ns; /* the age of the oldest running call */
+};
+
+/* As block_dir_open(); *@out stays NULL if the node has one disk. Borrows @data until it is freed.
+ */
+int block_disk_open(struct datadir *data, const char *parent, struct block_disk **out,
+		    struct msg *m);
+struct cell_device *block_disk_device(struct block_disk *d); /* freeing the device frees @d */
+/* On the loop: it does not wait for the disk. Logs a long stall, and its end. */
+struct block_disk_look block_disk_look(struct block_disk *d);
+
+#endif

@@ -17,13 +17,25 @@ static struct cell_visit *find_visit(struct cell_ahead *a, uint32_t extent)
 	return v;
 }
 
-uint32_t cell_ahead_note(struct cell_ahead *a, uint32_t cell, uint32_t count)
+/* The requests of a long read may overtake each other, and each step back costs a seek. */
+static bool follows_whole_extent(const struct cell_ahead *a, uint32_t extent)
+{
+	for (const struct cell_visit *v = a->visits; v < a->visits + CELL_AHEAD_EXTENTS; v++)
+		if (v->extent + 1 == extent && v->fetched >= CELL_EXTENT_MAX && v->cells >= EAGER_CELLS)
+			return true;
+	return false;
+}
+
+uint32_t cell_ahead_note(struct cell_ahead *a, uint32_t cell, uint32_t count, uint32_t *first)
 {
 	uint32_t extent = (cell + count - 1) / CELL_EXTENT_MAX;
 	uint32_t rest = (extent + 1) * CELL_EXTENT_MAX - cell, fetched;
 	struct cell_visit *v = find_visit(a, extent);
 
 	CHECK(count > 0 && count <= rest);
+	if (v->cells == 0 && rest < CELL_EXTENT_MAX && follows_whole_extent(a, extent))
+		rest = CELL_EXTENT_MAX;
+	*first = (extent + 1) * CELL_EXTENT_MAX - rest;
 	v->cells += count;
 	fetched = v->fetched;
 	if (rest <= fetched || (v->cells < EAGER_CELLS && rest != CELL_EXTENT_MAX))

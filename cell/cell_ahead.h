@@ -15,7 +15,7 @@ struct cell_ahead { /* begins as zeros */
 	uint32_t next; /* the entry to replace */
 };
 
-/* Notes a read. Returns how many cells from @cell on are worth fetching at once; they lie in its file. */
-uint32_t cell_ahead_note(struct cell_ahead *a, uint32_t cell, uint32_t count);
+/* Notes a read. Returns how many cells of its file are worth fetching at once, from *@first on. */
+uint32_t cell_ahead_note(struct cell_ahead *a, uint32_t cell, uint32_t count, uint32_t *first);
 
 #endif

@@ -198,6 +198,7 @@ int block_disk_open(struct datadir *data, const char *parent, struct block_disk 
 	d->dir = dir;
 	d->id = disk_id(dir.path);
 	d->files = cell_device_dir(data->path, BLOCK_DIR_LINK);
+	cell_device_dir_on_hard_disk(d->files);
 	d->device = (struct cell_device){&ops, d->files->writable};
 	pthread_mutex_init(&d->lock, NULL);
 	TAILQ_INIT(&d->calls);

@@ -222,14 +222,17 @@ static void the_log_syncs_each_file_once(void)
 static void read_ahead_ends_with_the_extent(void)
 {
 	struct cell_ahead a = {0};
+	uint32_t first;
 
 	for (unsigned i = 0; i < 2 * EXTENT; i++) /* the kernel may have dropped the first pass */
-		CHECK_INT_EQ(cell_ahead_note(&a, i % EXTENT, 1), i % EXTENT ? 0 : EXTENT);
-	CHECK_INT_EQ(cell_ahead_note(&a, EXTENT + 5, 4), 0);
-	CHECK_INT_EQ(cell_ahead_note(&a, 2 * EXTENT + MIB, MIB), 3 * MIB);
-	CHECK_INT_EQ(cell_ahead_note(&a, 2 * EXTENT, MIB), MIB);
-	CHECK_INT_EQ(cell_ahead_note(&a, 3 * EXTENT - 1, MIB), 1 + EXTENT);
-	CHECK_INT_EQ(cell_ahead_note(&a, UINT32_MAX - MIB + 1, MIB), MIB);
+		CHECK_INT_EQ(cell_ahead_note(&a, i % EXTENT, 1, &first), i % EXTENT ? 0 : EXTENT);
+	CHECK_INT_EQ(cell_ahead_note(&a, EXTENT + 5, 4, &first), EXTENT);
+	CHECK_INT_EQ(first, EXTENT);
+	CHECK_INT_EQ(cell_ahead_note(&a, 9 * EXTENT + 5, 4, &first), 0);
+	CHECK_INT_EQ(cell_ahead_note(&a, 2 * EXTENT + MIB, MIB, &first), 3 * MIB);
+	CHECK_INT_EQ(cell_ahead_note(&a, 2 * EXTENT, MIB, &first), MIB);
+	CHECK_INT_EQ(cell_ahead_note(&a, 3 * EXTENT - 1, MIB, &first), 1 + EXTENT);
+	CHECK_INT_EQ(cell_ahead_note(&a, UINT32_MAX - MIB + 1, MIB, &first), MIB);
 }
 
 /* ---- puts ---- */

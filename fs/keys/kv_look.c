@@ -332,6 +332,19 @@ static bool is_unchanged(const struct kv_set *s, uint64_t seen[KV_ITEMS_MAX][2])
 	return same;
 }
 
+/* An absent name has no version, so it may have come and gone between two passes. */
+static int confirm_absent(const struct kv_set *s, struct fs_op *op)
+{
+	int err;
+
+	fs__op_reset(op);
+	for (uint32_t i = 0; i < s->count; i++)
+		if (lookable(&s->ones[i]) && !s->ones[i].n.present)
+			txn_if_absent(&op->m, fs__key_slice(&s->ones[i].n.key));
+	err = op->m.cond_count > 0 ? fs__op_read(op) : op->m.err;
+	return err == ERR_CONDITION ? ERR_ABORTED : err;
+}
+
 /* For more groups than one read can have. If two passes agree, all of it held between them. */
 static int look_in_parts(struct kv_set *s, struct fs_op *op)
 {
@@ -348,6 +361,8 @@ static int look_in_parts(struct kv_set *s, struct fs_op *op)
 				return err;
 			result = err ? err : result;
 		}
+		if (!result && pass == 0)
+			result = confirm_absent(s, op);
 		if (result)
 			return result;
 		same = is_unchanged(s, seen);

@@ -454,6 +454,38 @@ static void overtake(struct fsx *x, const struct txn_mini *mini)
 		put_all(rival, "new");
 }
 
+/* Of the first and the last name, only one exists. A read of just one of them never finds it. */
+static void dodge(struct fsx *x, const struct txn_mini *mini)
+{
+	static const char *const names[] = {"0", "63"};
+	bool reads[2] = {false};
+	struct fs_name n;
+
+	(void)x;
+	for (unsigned k = 0; k < 2; k++) {
+		CHECK_OK(fs__name_init(rival->fs, dir, slice_str(names[k]), &n));
+		for (uint32_t i = 0; i < mini->read_count; i++)
+			reads[k] |= slice_eq(mini->reads[i].key, fs__key_slice(&n.key));
+	}
+	if (reads[0] == reads[1] || rival_at == 0)
+		return;
+	rival_at--;
+	(void)fsc_rename(rival, dir, names[reads[1]], dir, names[reads[0]], 0);
+}
+
+static void read_beside_renames(struct fsx_mount *m)
+{
+	struct buf store = BUF_INIT;
+
+	CHECK_OK(fsc_unlink(m, dir, "63"));
+	rival_at = 20;
+	m->x->before = dodge;
+	CHECK_OK(fs_kv_mget(m->fs, items, FS_CALL_ITEMS_MAX, &store));
+	m->x->before = NULL;
+	CHECK_TRUE(items[0].absent != items[63].absent);
+	buf_release(&store);
+}
+
 static void read_beside_a_writer(struct fsx_mount *m)
 {
 	rival = fsx_mount(m->x);
@@ -470,6 +502,7 @@ static void read_beside_a_writer(struct fsx_mount *m)
 			CHECK_TRUE(slice_eq(items[i].value, slice_str(rival_at ? "old" : "new")));
 		buf_release(&store);
 	}
+	read_beside_renames(m);
 }
 
 static void mget_and_mput_are_atomic_over_64_groups(void)

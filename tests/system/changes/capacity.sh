@@ -3,35 +3,10 @@
 # shellcheck source=tests/system/lib/space_lib.sh
 . "$(dirname "$0")/../lib/space_lib.sh"
 
-sizes_are_known() { holds groups "[.groups[].bytes] | add >= $(stored_mib) * 1000000"; }
-# shellcheck disable=SC2317 # runs in the background
-keep_writing() { # overwrites at full speed, and adds data until the store is full
-	local i=0
-	while [ -e "$T/working" ]; do
-		dd if="$T/pool" of="$MNT/d0/busy" bs=1M count=4 conv=notrunc status=none
-		put "$MNT" d0/more$((i += 1)) 1 || no_space "$T/dd.out"
-	done
-}
-
 replaces_beside_a_writer() { # replaces_beside_a_writer GROUPS
-	local offered writer before
-	new_store "$1" ext4:450 ext4:450 ext4:450
-	offered=$(free_mib "$MNT")
-	head -c 4M "$T/pool" >"$MNT/d0/busy"
-	FILE_MIB=4 put_many old $((offered * 9 / 10))
-	before=$(stored_mib)
-	soon sizes_are_known
-	node_kill 3
-	make_disk 4 ext4:450
-	join 4
+	swap_a_full_disk "$1"
 	soon px nodes replace 3
-	touch "$T/working"
-	keep_writing &
-	writer=$!
-	exits 0 'holds nothing' px nodes replace 3 --wait
-	rm "$T/working"
-	wait $writer
-	note "of $offered MiB, $before were used at the start, and $(stored_mib) at the end"
+	beside_a_writer exits 0 'holds nothing' px nodes replace 3 --wait
 	all_on 1,2,4
 	node_kill 1
 	lead_all 4

@@ -5,19 +5,11 @@
 
 PERCENT_MIN=85
 
-is_balanced() {
-	holds groups 'all(.groups[]; .move == "steady")' && holds nodes 'all(.nodes[]; .replicas >= 7)'
-}
-flat() { put "$MNT" "d0/f$1" 4; }
 in_a_tree() { mkdir -p "$MNT/d0/$(($1 / 8))" 2>"$T/dd.out" && put "$MNT" "d0/$(($1 / 8))/f$1" 4; }
 renamed() { flat "$1" && mv "$MNT/d0/f$1" "$MNT/d1" 2>"$T/dd.out" && sed -i '$s/^d0/d1/' "$T/acked"; }
 fills_the_store() { # fills_the_store WRITER
-	local promised i=0
-	promised=$(free_mib "$MNT")
-	while "$1" $i; do i=$((i + 1)); done
-	no_space "$T/dd.out"
-	note "df promised $promised MiB, and $((i * 4)) MiB fitted: $((i * 400 / promised)) %"
-	[ $((i * 400 / promised)) -ge $PERCENT_MIN ]
+	fill_with "$1"
+	[ "$PERCENT" -ge $PERCENT_MIN ]
 	not_overfilled
 	nothing_lost
 }
@@ -39,16 +31,7 @@ test_unequal_disks() {
 	fills_the_store flat
 }
 test_after_growing_from_three_nodes() {
-	local i
-	new_store 16 ext4:420{,,}
-	for i in $(seq 20); do put "$MNT" "d0/old$i" 4; done
-	for i in 4 5 6; do
-		make_disk $i ext4:420
-		join $i
-	done
-	NODES=6
-	px balance --on
-	until_true 180 is_balanced
+	grown_store
 	fills_the_store flat
 }
 

@@ -64,7 +64,7 @@ test_disks_models_a_hard_disk() {
 	grep -E '^\| write, MiB/s \| [0-9.]+ \| [0-9.]+ \(' "$T/out/disks.md"
 	# Free seeks, or reads from a cache, would give 171 MiB/s, or 180 MB/s, or more.
 	for figure in write write_ext4 beside_ahead_128; do
-		awk -v name="paxfs_$figure" '$1 == name && $2 > 2 && $2 < 160' "$T/out/disks.txt" | grep .
+		awk -v name="paxfs_$figure" '$1 == name && $2 > 15 && $2 < 160' "$T/out/disks.txt" | grep .
 	done
 	if DISKS_PARTS=nothing bench disks; then false; fi
 	left_nothing

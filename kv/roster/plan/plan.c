@@ -213,7 +213,7 @@ uint32_t kv_plan_count_unfit(const struct kv_roster *r, const struct kv_survey *
 
 static bool fits_by_hand(const struct plan *p, const struct plan_group *g, const struct plan_node *n)
 {
-	bool lacks_copy = g->members.count == 1;
+	bool lacks_copy = g->members.count == 1 && p->roster->replicas > 1;
 
 	for (uint32_t i = 0; i < g->members.count; i++)
 		lacks_copy |= !plan__votes(g->health[i]);

@@ -63,10 +63,14 @@ remove() { # remove NAME: one other file stays
 	soon holds fsck "[.. | .blocks? | numbers] == [$((MIB * 32))]"
 }
 
-start_on() { # start_on TYPE WHERE: data lies in `blocks` or in `engine`
+start_on() { # start_on TYPE WHERE [late]: data lies in `blocks` or in `engine`
 	new_disk "$1"
 	found 3 2
 	px balance --off
+	for n in ${3:+1 2 3}; do
+		node_kill "$n" TERM
+		serve "$n" --blocks "$T/data/hdd$n"
+	done
 	faulty_mount
 	write b # the first write makes the nodes allocate cells
 	write a
@@ -151,6 +155,7 @@ story() {
 
 test_ext4() { story ext4 blocks; }
 test_xfs() { story xfs blocks; }
+test_late_cells() { story xfs blocks late; }
 test_tmpfs() { story tmpfs engine; }
 test_btrfs() { story btrfs engine; }
 run_tests

@@ -1,7 +1,9 @@
 #include "kv/node/block_disk.h"
 
+#include <fcntl.h>
 #include <pthread.h>
 #include <sys/statvfs.h>
+#include <unistd.h>
 
 #include "base/disk_id.h"
 #include "base/err.h"
@@ -15,6 +17,9 @@
 #define REFUSED_NS (5 * NS_PER_S)  /* a disk that has refused growth counts as full so long */
 #define FAILING_NS (10 * NS_PER_S) /* of other errors in a row; a lack of descriptors may pass */
 
+#define WARY_FILE "blocks.full" /* in the data directory */
+#define WARY_PUTS 2048u		/* fill two flushes, so each restart is followed by progress */
+
 struct disk_call { /* on its thread's stack */
 	TAILQ_ENTRY(disk_call) link;
 	struct block_disk *disk;
@@ -25,10 +30,12 @@ struct block_disk {
 	struct cell_device device;
 	struct cell_device *files;
 	const struct datadir *data;
+	const struct kv_node_config *cfg;
 	struct block_dir dir;
 	uint64_t id;
 	bool stalls; /* as the log last said */
-	_Atomic uint64_t full_until_ns;
+	_Atomic uint64_t full_until_ns, refuses_until_ns;
+	_Atomic uint32_t wary_puts; /* so many further puts are synced at once; one thread puts */
 	uint64_t failing_ns; /* since when growth fails, or 0; of the thread that backs */
 	pthread_mutex_t lock;
 	TAILQ_HEAD(, disk_call) calls; /* the oldest first */
@@ -148,21 +155,66 @@ static int disk_read(struct cell_device *device, uint32_t cell, void *const *blo
 	return end(&call, files->ops->read(files, cell, blocks, count, from_disk), NULL);
 }
 
+/* The caller still has the block if this sync fails (cell/README.md, "A sync without space"). */
+static int sync_wary_put(struct block_disk *d, struct msg *m)
+{
+	int err = d->files->ops->sync_puts(d->files, m);
+
+	if (err)
+		d->wary_puts = WARY_PUTS;
+	else if (--d->wary_puts == 0)
+		(void)unlinkat(d->data->fd, WARY_FILE, 0);
+	return err;
+}
+
+static int put_unless_refused(struct block_disk *d, uint32_t cell, const void *block, struct msg *m)
+{
+	int err;
+
+	if (mono_clock_ns() < d->refuses_until_ns)
+		return msg_set(m, ERR_NOSPACE, "%s has no space left", d->dir.path);
+	err = d->files->ops->put(d->files, cell, block, m);
+	if (!err && d->wary_puts > 0)
+		err = sync_wary_put(d, m);
+	if (err == ERR_NOSPACE)
+		d->full_until_ns = d->refuses_until_ns = mono_clock_ns() + REFUSED_NS;
+	return err;
+}
+
 static int disk_put(struct cell_device *device, uint32_t cell, const void *block, struct msg *m)
 {
 	struct disk_call call;
-	struct cell_device *files = begin(device, &call);
 
-	return end(&call, files->ops->put(files, cell, block, m), m);
+	(void)begin(device, &call);
+	return end(&call, put_unless_refused(call.disk, cell, block, m), m);
+}
+
+/* Only the log still has the blocks. Returns if the process cannot restart itself. */
+static void restart_warily(const struct block_disk *d)
+{
+	int fd = openat(d->data->fd, WARY_FILE, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+
+	if (fd < 0)
+		return;
+	close(fd);
+	if (!d->cfg->restart)
+		return;
+	log_error("the --blocks disk is full: %s has no space for a sync; this node restarts",
+		  d->dir.path);
+	d->cfg->restart(d->cfg->ctx);
 }
 
 static int disk_sync_puts(struct cell_device *device, struct msg *m)
 {
 	struct disk_call call;
 	struct cell_device *files = begin(device, &call);
+	int err;
 
 	die_if_gone(call.disk);
-	return end(&call, files->ops->sync_puts(files, m), m);
+	err = end(&call, call.disk->wary_puts > 0 ? 0 : files->ops->sync_puts(files, m), m);
+	if (err == ERR_NOSPACE)
+		restart_warily(call.disk);
+	return err;
 }
 
 static void disk_free(struct cell_device *device)
@@ -177,7 +229,7 @@ static void disk_free(struct cell_device *device)
 
 /* ---- for the node ---- */
 
-int block_disk_open(struct datadir *data, const char *parent, struct block_disk **out,
+int block_disk_open(struct datadir *data, const struct kv_node_config *cfg, struct block_disk **out,
 		    struct msg *m)
 {
 	static const struct cell_device_ops ops = {
@@ -185,7 +237,7 @@ int block_disk_open(struct datadir *data, const char *parent, struct block_disk 
 		disk_sync, disk_read, disk_free,  disk_put,    disk_sync_puts};
 	struct block_disk *d;
 	struct block_dir dir;
-	int err = block_dir_open(data, parent, &dir, m);
+	int err = block_dir_open(data, cfg->blocks, &dir, m);
 
 	if (err) {
 		data->abandoned = true;
@@ -195,7 +247,9 @@ int block_disk_open(struct datadir *data, const char *parent, struct block_disk 
 		return err;
 	d = mem_must_alloc(sizeof(*d));
 	d->data = data;
+	d->cfg = cfg;
 	d->dir = dir;
+	d->wary_puts = faccessat(data->fd, WARY_FILE, F_OK, 0) == 0 ? WARY_PUTS : 0;
 	d->id = disk_id(dir.path);
 	d->files = cell_device_dir(data->path, BLOCK_DIR_LINK);
 	cell_device_dir_on_hard_disk(d->files);
@@ -224,6 +278,7 @@ struct block_disk_look block_disk_look(struct block_disk *d)
 		logger_die("the --blocks disk has failed: %s tells no size", look.path);
 	look.total = (uint64_t)v.f_blocks * v.f_frsize;
 	look.free = mono_clock_ns() < d->full_until_ns ? 0 : (uint64_t)v.f_bavail * v.f_frsize;
+	look.refuses_puts = mono_clock_ns() < d->refuses_until_ns;
 	pthread_mutex_lock(&d->lock);
 	if (!TAILQ_EMPTY(&d->calls))
 		look.stall_ns = mono_clock_ns() - TAILQ_FIRST(&d->calls)->began_ns;

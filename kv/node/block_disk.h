@@ -5,6 +5,7 @@
 
 #include "cell/cell_device.h"
 #include "kv/node/datadir.h"
+#include "kv/node/node.h"
 
 struct block_disk;
 
@@ -13,11 +14,11 @@ struct block_disk_look {
 	uint64_t id;	  /* as of disk_id() */
 	uint64_t total, free;
 	uint64_t stall_ns; /* the age of the oldest running call */
+	bool refuses_puts; /* even its free cells take no data */
 };
 
-/* As block_dir_open(); *@out stays NULL if the node has one disk. Borrows @data until it is freed.
- */
-int block_disk_open(struct datadir *data, const char *parent, struct block_disk **out,
+/* As block_dir_open(); *@out stays NULL if the node has one disk. Borrows @data and @cfg. */
+int block_disk_open(struct datadir *data, const struct kv_node_config *cfg, struct block_disk **out,
 		    struct msg *m);
 struct cell_device *block_disk_device(struct block_disk *d); /* freeing the device frees @d */
 /* On the loop: it does not wait for the disk. Logs a long stall, and its end. */

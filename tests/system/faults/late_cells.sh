@@ -1,5 +1,5 @@
 #!/bin/bash
-# Nodes with --blocks, which share two ext4 file systems: power cuts of all, transfers, and syncs that hang.
+# Nodes with --blocks, which share two ext4 file systems: power cuts of all, transfers, and syncs that fail or hang.
 # shellcheck source=tests/system/lib/space_lib.sh
 . "$(dirname "$0")/../lib/space_lib.sh"
 CLEANUP=leave
@@ -75,6 +75,20 @@ test_a_stop_and_a_failed_start_make_no_blobs() {
 	exits 1 listen px node --data "$T/ssd/2" --listen "unix:$T/no/such"
 	for n in 2 3; do start $n; done
 	all_lies_in_sound_cells
+}
+test_a_sync_without_space_costs_one_restart() {
+	endpoints
+	lead_all 1
+	bad_disk 3 "fail=ENOSPC sync $T/hdd/3/paxfs-*/[0-9]* from=1"
+	dd if="$T/pool" of="$MNT/d0/thin" bs=256k count=1 status=none
+	acknowledged d0/thin 0 $((256 << 10))
+	soon flushed
+	soon grep 'blocks disk is full: .* takes no new data' "$T/data/n3.log"
+	[ "$(grep -c 'no space for a sync' "$T/data/n3.log")" = 1 ]
+	bad_disk 3
+	soon offers 1000
+	put_many wary 72
+	soon test ! -e "$T/ssd/3/blocks.full"
 }
 test_a_leader_whose_sync_hangs_is_replaced() {
 	endpoints

@@ -9,6 +9,7 @@
 
 #define SMALL_BLOCKS 32u  /* a file gets no extent for so many first blocks */
 #define NEAR_BLOCKS  128u /* parallel writes of one file may overtake each other so far */
+#define PACKED_SETS  32u  /* get no extents after two files have met */
 
 struct cell_origin cell_origin_of(struct slice key)
 {
@@ -118,6 +119,18 @@ void cell__take(struct cell_store *s, const struct cell_origin *origins, uint32_
 	s->trim_saw = UINT64_MAX;
 	for (uint32_t i = 0; i < count; i++)
 		cells[i] = take_one(s, origins != NULL ? origins[i] : (struct cell_origin){0}, i == 0);
+}
+
+/* A commit waits for the log's writes. Extents would split one write into one for each file. */
+bool cell__note_set(struct cell_store *s, const struct cell_source *from)
+{
+	s->packed_sets -= s->packed_sets > 0;
+	for (uint32_t i = 0; from->origins != NULL && i < from->count; i++) {
+		if (from->origins[i].data_id != s->set_data_id && (i > 0 || s->unwritten_sets > 0))
+			s->packed_sets = PACKED_SETS;
+		s->set_data_id = from->origins[i].data_id;
+	}
+	return s->packed_sets == 0;
 }
 
 void cell__end_extents(struct cell_store *s)

@@ -123,6 +123,9 @@ struct cell_store {
 	uint32_t last_cell;    /* that was taken outside an extent */
 	uint64_t last_data_id; /* of its block; 0 once another cell is taken */
 	bool wants_extents;
+	uint64_t set_data_id;	 /* of the last block of the last set */
+	uint32_t unwritten_sets; /* that still have their source */
+	uint32_t packed_sets;	 /* so many further sets get no extents */
 
 	/* cell_space.c */
 	pthread_t thread;
@@ -190,6 +193,7 @@ uint32_t cell__find_extent(const struct cell_store *s);
 /* Makes @count cells logged, at most cell__usable(). @origins may be NULL. */
 void cell__take(struct cell_store *s, const struct cell_origin *origins, uint32_t *cells,
 		uint32_t count);
+bool cell__note_set(struct cell_store *s, const struct cell_source *from); /* may it use extents? */
 void cell__end_extents(struct cell_store *s);
 
 /* cell_space.c */

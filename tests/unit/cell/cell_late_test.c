@@ -201,22 +201,36 @@ static struct cell_set *take(uint64_t data_id, uint64_t number)
 			    &(struct cell_source){block, (uint32_t[]){0}, 1, .origins = &origin});
 }
 
-static void the_log_syncs_each_file_once(void)
+/* Two files write a block each. Returns whether their cells are neighbours. */
+static bool write_pair(uint64_t number, bool at_once)
 {
-	struct cell_set *sets[2 * CELL_STREAMS + 1];
+	struct cell_set *sets[2];
+	uint32_t distance;
+
+	for (unsigned i = 0; i < 2; i++) {
+		sets[i] = take(1 + i, number);
+		if (!at_once)
+			CHECK(cell_sets_write(&sets[i], 1, NULL) == 0);
+	}
+	CHECK(cell_sets_write(sets, 2, NULL) == 0);
+	distance = cell_set_items(sets[1])->ref.cell - cell_set_items(sets[0])->ref.cell;
+	for (unsigned i = 0; i < 2; i++)
+		cell_set_unref(sets[i]);
+	return distance == 1;
+}
+
+static void extents_split_no_write_of_the_log(void)
+{
+	uint64_t number = 0;
 
 	CHECK_NULL(take(1, 0));
 	open_with((struct cell_config){.device = &disk->device, .inline_io = true});
 	start();
-	sets[0] = take(0, 0);
-	for (unsigned i = 0; i < 2 * CELL_STREAMS; i++)
-		sets[1 + i] = take(1 + i % CELL_STREAMS, MIB + i / CELL_STREAMS);
-	CHECK_OK(cell_sets_write(sets, 2 * CELL_STREAMS + 1, NULL));
-	CHECK_U64_EQ(figures().syncs, 2);
-	for (unsigned i = 0; i <= 2 * CELL_STREAMS; i++) {
-		CHECK_TRUE(cell_fault_bytes(disk, cell_set_items(sets[i])->ref.cell) != NULL);
-		cell_set_unref(sets[i]);
-	}
+	while (number < 3ull * MIB)
+		CHECK_TRUE(write_pair(number++, true));
+	while (number < 6ull * MIB)
+		(void)write_pair(number++, false);
+	CHECK_FALSE(write_pair(number, false));
 }
 
 static void read_ahead_ends_with_the_extent(void)
@@ -392,7 +406,7 @@ static const struct check_test tests[] = {
 	TEST(random_overwrites_get_no_extents),
 	TEST(a_full_disk_uses_the_extents_of_other_files),
 	TEST(a_freeze_ends_extents),
-	TEST(the_log_syncs_each_file_once),
+	TEST(extents_split_no_write_of_the_log),
 	TEST(read_ahead_ends_with_the_extent),
 	TEST(only_a_put_without_space_may_fail),
 	TEST(puts_do_not_outrun_the_disk),

@@ -175,7 +175,17 @@ static bool stays_unfit(struct steering *s, uint32_t left, struct msg *text)
 		s->unfit_ns = 0;
 	else if (s->unfit_ns == 0)
 		s->unfit_ns = now_ns(s);
-	return s->unfit_ns != 0 && now_ns(s) - s->unfit_ns >= UNFIT_NS;
+	s->unfit = s->unfit_ns != 0 && now_ns(s) - s->unfit_ns >= UNFIT_NS;
+	return s->unfit;
+}
+
+int steering_look_fitting(struct steering *s, struct msg *text)
+{
+	struct msg why = {""};
+
+	if (stays_unfit(s, 1, &why))
+		return msg_set(text, CLI_FAILED, "the groups that fit move away, but %s", why.text);
+	return s->unfit_ns ? msg_set(text, STEERING_GO_ON, "looking for free space") : CLI_OK;
 }
 
 int steering_look_empty(struct steering *s, struct msg *text)

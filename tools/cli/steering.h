@@ -24,7 +24,8 @@ struct steering {
 	struct cli_session *session;
 	struct census *census;
 	uint64_t late_ns; /* --timeout after its start */
-	uint64_t unfit_ns; /* since then, a replaced node has only groups that fit nowhere; or 0 */
+	uint64_t unfit_ns; /* since then, the awaited groups of a replaced node fit nowhere; or 0 */
+	bool unfit;	   /* the wait has failed for that reason */
 };
 
 int steering_run(struct steering *s); /* calls s->run in a fiber */
@@ -40,6 +41,7 @@ int steering_ask(struct steering *s); /* until the roster has s->request */
 typedef int steering_look_fn(struct steering *s, struct msg *text);
 int steering_await(struct steering *s, steering_look_fn *look);
 steering_look_fn steering_look_empty;		 /* until no group needs the node of s->request */
+steering_look_fn steering_look_fitting;		 /* until each of its groups fits elsewhere */
 bool steering_is_late(const struct steering *s); /* the command has run for longer than --timeout */
 
 /* Prints the outcome: the sentence, or @fields (taken over) with the sentence as "message". */

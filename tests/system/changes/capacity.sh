@@ -28,7 +28,7 @@ test_a_replacement_moves_the_groups_that_fit() { # in the store of the last test
 	endpoints
 	node_kill 3
 	soon exits 1 'the groups that fit move away, but .* group 1 ' px nodes replace 3
-	exits 1 'no other node has space for group 1 ' px nodes replace 3 --wait
+	exits 1 '"message": "no other node has space for group 1 ' px nodes replace 3 --wait -o json
 	holds groups '[.groups[].members] == [[1, 2, 4], [1, 2, 3]]'
 	mount -o remount,size=450M "$T/data/n4"
 	soon all_on 1,2,4

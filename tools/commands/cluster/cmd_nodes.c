@@ -114,6 +114,12 @@ static int list(struct steering *s)
 
 /* ---- changes ---- */
 
+static bool lacks_space(const struct steering *s, struct msg *why)
+{
+	return s->request.op == KV_STEER_REPLACE &&
+	       kv_plan_count_unfit(&s->census->roster, &s->census->survey, s->request.node, why) > 0;
+}
+
 static int change(struct steering *s)
 {
 	uint32_t id = s->request.node;
@@ -123,12 +129,15 @@ static int change(struct steering *s)
 
 	if (rc == CLI_OK && s->waits)
 		rc = steering_await(s, steering_look_empty);
-	if (rc != CLI_OK)
+	else if (rc == CLI_OK && lacks_space(s, &unfit))
+		rc = steering_await(s, steering_look_fitting);
+	if (rc != CLI_OK && !(s->unfit && s->options.json && lacks_space(s, &unfit)))
 		return rc;
-	if (s->request.op == KV_STEER_REPLACE &&
-	    kv_plan_count_unfit(&s->census->roster, &s->census->survey, id, &unfit) > 0)
-		return cli_error(CLI_FAILED, "the groups that fit move away, but %s", unfit.text);
 	node = node_json(s->census, kv_roster_node(&s->census->roster, id));
+	if (rc != CLI_OK) { /* the node's state has changed all the same */
+		(void)steering_tell(s, node, "%s", unfit.text);
+		return rc;
+	}
 	if (s->waits)
 		return steering_tell(s, node, "node %u holds nothing any more: switch it off", id);
 	if (s->request.op == KV_STEER_RESUME)

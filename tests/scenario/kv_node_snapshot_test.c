@@ -20,6 +20,7 @@ static struct kv_node *here; /* a node in the test's own process */
 
 static _Atomic uint64_t disk_free; /* of that node; 0: the real figure */
 static _Atomic uint64_t disk_garbage;
+static _Thread_local bool chunk_fills_disk;
 
 static void setup(void)
 {
@@ -51,6 +52,7 @@ static void teardown(void)
 	if (here)
 		stop_here();
 	disk_free = disk_garbage = 0;
+	chunk_fills_disk = false;
 	kvf_close(&f);
 }
 
@@ -444,6 +446,8 @@ void __wrap_engine_space(struct engine *e, struct engine_space *out);
 void __wrap_engine_space(struct engine *e, struct engine_space *out)
 {
 	*out = (struct engine_space){.total = 16 * GIB, .free = disk_free, .garbage = disk_garbage};
+	if (chunk_fills_disk && kv__fetch_copied(here->list[1]) > 0)
+		out->free = 2ull * f.cfg.segment_bytes;
 	if (!out->free)
 		__real_engine_space(e, out);
 }
@@ -498,6 +502,77 @@ static void fetched_chunks_count(void)
 	run_here(learners_story);
 	(void)account_with(GIB);
 	CHECK_TRUE(here->space.balance + kv__fetch_copied(here->list[2]) <= GIB);
+}
+
+static bool reports_excess(struct kvf *k, void *group)
+{
+	struct buf bytes = BUF_INIT;
+	struct kv_report r;
+	bool reports;
+
+	kv__report_encode(here, KV_LEVEL, true, &bytes);
+	CHECK_OK(kv_report_decode(buf_slice(&bytes), &r));
+	reports = r.groups[1].holds == KV_HOLDS_NOTHING && r.groups[1].to_copy > 0;
+	kv_report_release(&r);
+	buf_release(&bytes);
+	return reports && has_left(k, group);
+}
+
+static void unfit_story(struct kvf *k)
+{
+	idle_story(k);
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
+	move_to(k, 1, 2);
+	CHECK_TRUE(kvf_wait(k, has_left, here->list[1]));
+	chunk_fills_disk = true;
+	move_to(k, 1, 3);
+	CHECK_TRUE(kvf_wait(k, reports_excess, here->list[1]));
+	chunk_fills_disk = false;
+	here->list[1]->transfer.excess_until_ns -= 600 * NS_PER_S;
+	CHECK_FALSE(reports_excess(k, here->list[1]));
+}
+
+static void a_learner_reports_a_low_estimate(void)
+{
+	run_here(unfit_story);
+}
+
+static bool flush_has_ended(struct kvf *k, void *ctx)
+{
+	(void)k;
+	(void)ctx;
+	return !here->flush.running && kv__peer(here, 1)->up && kv__peer(here, 2)->up;
+}
+
+/* The disk rests, and a renewal has been applied. Then node 2 sends @m. */
+static bool flushes_after(struct kvf *k, struct paxos_message m, bool all_up)
+{
+	struct node_peer *p = kv__peer(here, 2);
+
+	CHECK_TRUE(kvf_wait(k, flush_has_ended, NULL));
+	here->flush.rest_until_ns = UINT64_MAX;
+	here->flush.last_entry_ns = here->flush.appended_bytes = 0;
+	here->flush.trim_due = true;
+	m.type = PAXOS_ACCEPTED;
+	kv__note_ack(here, p, p->boot, &m);
+	kv__peer(here, 1)->up = all_up;
+	here->flush.timer.fire(&here->flush.timer);
+	kv__peer(here, 1)->up = true;
+	return here->flush.running;
+}
+
+static void rest_story(struct kvf *k)
+{
+	idle_story(k);
+	CHECK_FALSE(flushes_after(k, (struct paxos_message){.last = 1000}, true));
+	CHECK_TRUE(flushes_after(k, (struct paxos_message){.last = 1001}, false));
+	CHECK_TRUE(flushes_after(k, (struct paxos_message){.group = 1, .last = 1000}, true));
+	CHECK_TRUE(flushes_after(k, (struct paxos_message){.ballot = UINT64_MAX}, true));
+}
+
+static void a_rest_hides_no_old_copy(void)
+{
+	run_here(rest_story);
 }
 
 /* As if another node had asked. It ignores the answer. */
@@ -623,6 +698,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_node_that_holds_its_floor_counts_again),
 	CHECK_TEST_WITH(setup, teardown, a_refused_snapshot_frees_garbage),
 	CHECK_TEST_WITH(setup, teardown, fetched_chunks_count),
+	CHECK_TEST_WITH(setup, teardown, a_learner_reports_a_low_estimate),
+	CHECK_TEST_WITH(setup, teardown, a_rest_hides_no_old_copy),
 	CHECK_TEST_WITH(setup, teardown, an_abandoned_transfer_frees_garbage),
 	CHECK_TEST_WITH(setup, teardown, writers_wait_for_a_follower_without_space),
 };

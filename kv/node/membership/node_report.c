@@ -98,6 +98,7 @@ static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_gr
 					.members.count = s.member_count,
 					.settled = kv__is_settled(g, &s),
 					.serving = kv_replica_serving(g->replica)};
+	out->to_copy += kv__fetch_excess(g);
 	kv__copy_report(g, out);
 	kv__fork_report(g, out);
 	for (uint32_t i = 0; i < s.member_count; i++) {

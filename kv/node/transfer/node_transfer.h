@@ -44,6 +44,8 @@ struct group_transfer {
 	uint64_t retained;	      /* bytes of its log that the next cut leaves */
 	struct work_list *held;	      /* takes the group's jobs while a patch moves; else NULL */
 	uint64_t snapshot_bytes;      /* of the last one that was sent whole */
+	uint64_t excess;	      /* bytes above the estimate, of a copy that did not fit */
+	uint64_t excess_until_ns;     /* the node forgets that figure then */
 	uint64_t evicted;	      /* the last transfer that ended to free deleted data */
 	uint32_t silent;	      /* the source that the last fetch gave up; or 0 */
 	bool has_slow_receiver;	      /* it came back for that transfer */
@@ -81,6 +83,7 @@ struct fetch_progress { /* of a replica's running transfer; all zero if there is
 };
 
 struct fetch_progress kv__fetch_progress(const struct node_group *g);
+uint64_t kv__fetch_excess(const struct node_group *g); /* transfer.excess, while it counts */
 uint64_t kv__fetch_copied(const struct node_group *g);
 uint64_t kv__fetch_unstaged(const struct node_group *g); /* bytes that wait for the apply thread */
 uint64_t kv__fetch_rest(const struct node_group *g); /* bytes that are yet to come, roughly */

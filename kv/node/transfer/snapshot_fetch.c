@@ -19,6 +19,9 @@
 #define NOTICE_NS      (1 * NS_PER_S) /* and so soon after a start */
 #define STALL_NS       (20 * NS_PER_S) /* the same for a learner's source or a leader, once it has sent \
 					*/
+#define UNSEEN_PART    16u /* of a copy that did not fit; at least so much was still to come */
+#define EXCESS_NS      (60 * NS_PER_S) /* a low estimate is remembered so long, */
+#define EXCESS_COPIES  16u	       /* plus so many times the failed copy's duration */
 
 _Static_assert(REST_FULL_NS + LACKS_NS < SPACE_LACKS_NS, "a resting member still counts as full");
 
@@ -41,6 +44,7 @@ static void adopt_state(struct node_group *g)
 	g->membership.has_rubbish = g->membership.retiring = false;
 	g->estimated_ns = g->flush_ticket = 0;
 	g->space.on_loan = false;
+	g->transfer.excess = 0;
 	kv__groups_share(g->node);
 }
 
@@ -131,6 +135,22 @@ static uint64_t rest_after(const struct node_group *g, int err)
 	return full && !kv__has(g->node, KV_FEATURE_QUICK_RETRIES) ? REST_FULL_NS : REST_NS;
 }
 
+/* The planner must hear that the estimate was too low, or it would order the same copy again. */
+static void note_excess(const struct snapshot_fetch *f)
+{
+	uint64_t now = env_mono_ns(f->group->node->env), least = f->bytes + f->bytes / UNSEEN_PART;
+
+	if (f->patch.least || least <= f->bytes_total)
+		return;
+	f->group->transfer.excess = least - f->bytes_total;
+	f->group->transfer.excess_until_ns = now + EXCESS_NS + EXCESS_COPIES * (now - f->began_ns);
+}
+
+uint64_t kv__fetch_excess(const struct node_group *g)
+{
+	return env_mono_ns(g->node->env) < g->transfer.excess_until_ns ? g->transfer.excess : 0;
+}
+
 static void fetch_main(void *arg)
 {
 	struct snapshot_fetch *f = arg;
@@ -143,6 +163,8 @@ static void fetch_main(void *arg)
 	CHECK(f->stage == TRANSFER_IDLE);
 	CHECK(!f->job.pending);
 	g->membership.no_room = err == ERR_NOSPACE && is_learner(g);
+	if (g->membership.no_room)
+		note_excess(f);
 	if (err && !f->canceled && f->goal == FETCH_CATCH_UP)
 		g->transfer.fetch_after_ns = env_mono_ns(n->env) + rest_after(g, err);
 	g->transfer.silent = err && f->canceled == FETCH_GAVE_WAY ? f->from : 0;

@@ -77,9 +77,13 @@ static bool has_free(const struct plan *p, const struct plan_group *g, const str
 	return !n->full && n->room - n->kept >= bytes && !reports(p, g, n, KV_HOLDS_NO_ROOM);
 }
 
+/* After a copy that did not fit, a node still reports the bytes that the estimate lacked. */
 bool plan__has_bare_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n)
 {
-	return has_free(p, g, n, (double)g->bytes);
+	const struct kv_report *r = p->survey->of[n->id];
+	double excess = r ? (double)kv_report_group(r, g->id)->to_copy : 0;
+
+	return has_free(p, g, n, (double)g->bytes + excess);
 }
 
 bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const struct plan_node *n,
@@ -90,7 +94,7 @@ bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const 
 
 bool plan__has_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n)
 {
-	return plan__has_room_for(p, g, n, (double)g->bytes);
+	return plan__has_room_for(p, g, n, (double)g->bytes) && plan__has_bare_room(p, g, n);
 }
 
 bool plan__can_join(const struct plan *p, const struct plan_group *g, const struct kv_members *m,

@@ -322,6 +322,24 @@ static void a_tight_repair_takes_the_most_free_space(void)
 	}
 }
 
+static void a_copy_that_did_not_fit_waits_for_a_change(void)
+{
+	struct msg m;
+
+	for (uint64_t mib = 400; mib <= 720; mib += 320) { /* with a margin, and without */
+		begin(3, 1, 1000 * MIB, 900 * MIB);
+		w.estimate[1] = mib * MIB;
+		join_with(800 * MIB);
+		pw.reports[4].groups[1].to_copy = (850 - mib) * MIB;
+		pw_lose(3, KV_NODE_REPLACED);
+		settle();
+		CHECK_INT_EQ(kv_plan_count_unfit(&pw.roster, &pw.survey, 3, &m), 1);
+		w.estimate[1] -= 100 * MIB;
+		CHECK_TRUE(settle() > 0);
+		CHECK_INT_EQ(pw_holds(3), 0);
+	}
+}
+
 /* Group 1 waits, because the copies of one dead node come first. */
 static void the_balancer_leaves_space_to_a_tight_repair(void)
 {
@@ -633,6 +651,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(equal_disks_take_the_copies_of_a_single_node),
 	CHECK_TEST(only_a_missing_copy_needs_no_margin),
 	CHECK_TEST(a_tight_repair_takes_the_most_free_space),
+	CHECK_TEST(a_copy_that_did_not_fit_waits_for_a_change),
 	CHECK_TEST(the_balancer_leaves_space_to_a_tight_repair),
 	CHECK_TEST(a_replacement_moves_the_groups_that_fit),
 	CHECK_TEST(an_exhausted_node_does_not_lead),

@@ -4,6 +4,7 @@
 #include "cell/cell_internal.h"
 
 #define EAGER_CELLS 16u /* of one extent; whoever reads so many probably wants its rest */
+#define HALF	    (CELL_EXTENT_MAX / 2)
 
 static struct cell_visit *find_visit(struct cell_ahead *a, uint32_t extent)
 {
@@ -17,15 +18,6 @@ static struct cell_visit *find_visit(struct cell_ahead *a, uint32_t extent)
 	return v;
 }
 
-/* The requests of a long read may overtake each other, and each step back costs a seek. */
-static bool follows_whole_extent(const struct cell_ahead *a, uint32_t extent)
-{
-	for (const struct cell_visit *v = a->visits; v < a->visits + CELL_AHEAD_EXTENTS; v++)
-		if (v->extent + 1 == extent && v->fetched >= CELL_EXTENT_MAX && v->cells >= EAGER_CELLS)
-			return true;
-	return false;
-}
-
 uint32_t cell_ahead_note(struct cell_ahead *a, uint32_t cell, uint32_t count, uint32_t *first)
 {
 	uint32_t extent = (cell + count - 1) / CELL_EXTENT_MAX;
@@ -33,8 +25,13 @@ uint32_t cell_ahead_note(struct cell_ahead *a, uint32_t cell, uint32_t count, ui
 	struct cell_visit *v = find_visit(a, extent);
 
 	CHECK(count > 0 && count <= rest);
-	if (v->cells == 0 && rest < CELL_EXTENT_MAX && follows_whole_extent(a, extent))
-		rest = CELL_EXTENT_MAX;
+	/* The requests of a long read may overtake each other, and each step back costs a seek. */
+	if (v->cells == 0 && rest > HALF && a->long_reads > 0) {
+		a->long_reads--;
+		rest = rest > CELL_EXTENT_MAX ? rest : CELL_EXTENT_MAX;
+	}
+	if (v->cells < HALF && v->cells + count >= HALF && a->long_reads < CELL_AHEAD_EXTENTS)
+		a->long_reads++;
 	*first = (extent + 1) * CELL_EXTENT_MAX - rest;
 	v->cells += count;
 	fetched = v->fetched;

@@ -12,7 +12,8 @@ struct cell_ahead { /* begins as zeros */
 		uint32_t cells;	  /* that were read there; 0: the entry is unused */
 		uint32_t fetched; /* so many last cells of the extent */
 	} visits[CELL_AHEAD_EXTENTS];
-	uint32_t next; /* the entry to replace */
+	uint32_t next;	     /* the entry to replace */
+	uint32_t long_reads; /* that have passed the middle of an extent, and not yet entered another */
 };
 
 /* Notes a read. Returns how many cells of its file are worth fetching at once, from *@first on. */

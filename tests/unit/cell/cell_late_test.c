@@ -240,8 +240,8 @@ static void read_ahead_ends_with_the_extent(void)
 
 	for (unsigned i = 0; i < 2 * EXTENT; i++) /* the kernel may have dropped the first pass */
 		CHECK_INT_EQ(cell_ahead_note(&a, i % EXTENT, 1, &first), i % EXTENT ? 0 : EXTENT);
-	CHECK_INT_EQ(cell_ahead_note(&a, EXTENT + 5, 4, &first), EXTENT);
-	CHECK_INT_EQ(first, EXTENT);
+	CHECK_INT_EQ(cell_ahead_note(&a, 4 * EXTENT + 5, 4, &first), EXTENT);
+	CHECK_INT_EQ(first, 4 * EXTENT);
 	CHECK_INT_EQ(cell_ahead_note(&a, 9 * EXTENT + 5, 4, &first), 0);
 	CHECK_INT_EQ(cell_ahead_note(&a, 2 * EXTENT + MIB, MIB, &first), 3 * MIB);
 	CHECK_INT_EQ(cell_ahead_note(&a, 2 * EXTENT, MIB, &first), MIB);

@@ -12,6 +12,7 @@ refuses() { # refuses PATTERN ARGUMENT...: in one line
 metric() { curl -sf --noproxy '*' 127.0.0.1:9401/metrics | grep -E "^paxfs_$1\$"; }
 place_of() { px where -o json "$1" | jq -r '"\(.shard_id) \(.group)"'; } # shard and group
 slow_shard() { # sets SHARD and GROUP: its move takes a minute
+	px put large small # so that it stays in the first shard
 	head -c 4M /dev/urandom | px put large
 	read -r SHARD GROUP < <(place_of large)
 }

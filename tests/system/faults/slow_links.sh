@@ -102,6 +102,7 @@ test_start() {
 	echo $! >"$T/data/far.pid"
 	until_true 30 mountpoint -q "$MNT2"
 	mkdir "$MNT2"/d{1..32}
+	touch "$MNT2"/d1/{f,small} # before large files, so that they share a group
 	head -c 32M /dev/urandom >"$T/source"
 }
 

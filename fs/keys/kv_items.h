@@ -55,6 +55,7 @@ struct kv_set {
 	const struct fs_cred *cred;
 	bool make_parents;
 	bool is_wide;  /* the change reaches too many groups for one request */
+	bool gets_no_locks; /* the store has refused to lock the items for a look */
 	bool contents; /* a look brings values */
 	struct kv_one *ones; /* owned */
 	uint32_t count;
@@ -76,6 +77,8 @@ int fs__kv_change(struct kv_set *s);
 int fs__kv_prepare_put(struct kv_set *s, uint32_t i);
 int fs__kv_add_put(struct fs_op *op, struct kv_set *s, uint32_t i);
 void fs__kv_put_done(struct kv_set *s, struct kv_one *one);
+/* Gives up `away`, and the data that is staged there. */
+void fs__kv_forget_place(struct kv_set *s, struct kv_one *one);
 /* After ERR_NOSPACE. True: spread files have returned to their directories, for another try. */
 bool fs__kv_unspread(struct kv_set *s);
 

@@ -4,6 +4,7 @@
 
 #define GUESSED_BLOCKS 4u /* read along before anything is known of the file */
 #define PART_ITEMS     (TXN_GROUPS_MAX / 3) /* name, inode and data may each have a group */
+#define LOOKS_FREE     3u /* more looks mean that somebody keeps changing the items */
 #define LOOKS_MAX      64u /* knowledge grows with each; symlinks and renames take a few */
 
 int fs__kv_begin(struct kv_set *s, struct fs_actor *by, uint32_t count)
@@ -345,8 +346,9 @@ static int confirm_absent(const struct kv_set *s, struct fs_op *op)
 	return err == ERR_CONDITION ? ERR_ABORTED : err;
 }
 
-/* For more groups than one read can have. If two passes agree, all of it held between them. */
-static int look_in_parts(struct kv_set *s, struct fs_op *op)
+/* For more groups than one read can have. If two passes agree, all of it held between them.
+ * @reads rises with each part. */
+static int look_in_parts(struct kv_set *s, struct fs_op *op, uint32_t *reads)
 {
 	uint64_t seen[KV_ITEMS_MAX][2] = {{0}};
 	bool same = false;
@@ -360,6 +362,7 @@ static int look_in_parts(struct kv_set *s, struct fs_op *op)
 			if (err && err != ERR_ABORTED)
 				return err;
 			result = err ? err : result;
+			++*reads;
 		}
 		if (!result && pass == 0)
 			result = confirm_absent(s, op);
@@ -370,11 +373,69 @@ static int look_in_parts(struct kv_set *s, struct fs_op *op)
 	return same ? 0 : ERR_ABORTED;
 }
 
-static int look_once(struct kv_set *s, struct fs_op *op)
+struct locked_look {
+	struct kv_set *s;
+	struct fs_op *op;
+	int err;
+};
+
+static int check_by_looking(const struct txn_large *l, uint32_t *done)
+{
+	struct locked_look *k = l->ctx;
+
+	k->err = ERR_ABORTED;
+	for (unsigned looks = 0; k->err == ERR_ABORTED && looks < LOOKS_FREE; looks++)
+		k->err = look_in_parts(k->s, k->op, done);
+	*done = l->check_count;
+	return 0;
+}
+
+/* The condition holds for every inode, and takes a shared lock. */
+static void add_lock(struct txn_mini *m, fs_ino ino)
+{
+	struct fs_key k;
+
+	fs__key_inode(&k, ino);
+	txn_if_field_min(m, fs__key_slice(&k), FS_F_DATA_VERSION, 0);
+}
+
+/* A large commit without mutations holds writers back meanwhile. Each change of a name touches its
+ * directory. The locks only help the passes to agree: no result relies on them. */
+static int look_under_locks(struct kv_set *s, struct fs_op *op)
+{
+	struct txn_executor *x = s->fs->b.executor;
+	struct locked_look k = {.s = s, .op = op, .err = ERR_ABORTED};
+	struct fs_op locks;
+	struct txn_large l = {
+		.m = &locks.m, .ctx = &k, .check_count = UINT32_MAX, .check = check_by_looking};
+	int err;
+
+	fs__op_begin(&locks, s->fs);
+	for (const struct kv_one *one = s->ones; one < s->ones + s->count; one++) {
+		if (lookable(one))
+			add_lock(&locks.m, one->n.dir);
+		if (lookable(one) && one->n.present)
+			add_lock(&locks.m, one->n.entry.ino);
+	}
+	err = x->commit(x, &l, &locks.r);
+	fs__op_end(&locks);
+	if (!err)
+		return k.err;
+	if (err == ERR_CANCELED) /* by an interrupt or a timeout */
+		return ERR_BUSY;
+	s->gets_no_locks = err != ERR_CONDITION && err != ERR_ABSENT_RECORD;
+	return look_in_parts(s, op, &(uint32_t){0});
+}
+
+static int look_once(struct kv_set *s, struct fs_op *op, bool is_contended)
 {
 	int err = look_at(s, op, 0, s->count);
 
-	return err == ERR_TOO_BIG && !op->m.err && s->count > PART_ITEMS ? look_in_parts(s, op) : err;
+	if (err != ERR_TOO_BIG || op->m.err || s->count <= PART_ITEMS)
+		return err;
+	if (is_contended && !s->gets_no_locks && s->fs->b.executor->commit)
+		return look_under_locks(s, op);
+	return look_in_parts(s, op, &(uint32_t){0});
 }
 
 int fs__kv_look(struct kv_set *s)
@@ -384,8 +445,8 @@ int fs__kv_look(struct kv_set *s)
 
 	fs__op_begin(&op, s->fs);
 	for (unsigned looks = 0; err == ERR_ABORTED && looks < LOOKS_MAX; looks++) {
-		err = fiber_interrupted() ? ERR_INTERRUPTED : look_once(s, &op);
-		if (err == ERR_ABORTED && looks > 2) { /* somebody keeps changing it */
+		err = fiber_interrupted() ? ERR_INTERRUPTED : look_once(s, &op, looks >= LOOKS_FREE);
+		if (err == ERR_ABORTED && looks >= LOOKS_FREE) {
 			int wait = fs__op_conflict(&op);
 
 			err = wait ? wait : err;

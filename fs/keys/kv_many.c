@@ -263,6 +263,9 @@ static void finish(struct kv_set *s, int err)
 /* The value goes ahead when it does not fit into the transaction. */
 static int stage(struct kv_set *s)
 {
+	/* Another put has made the file meanwhile. The data belongs in the place of that inode. */
+	if (s->count == 1 && s->ones[0].away && s->ones[0].n.present)
+		fs__kv_forget_place(s, &s->ones[0]);
 	if (s->count != 1 || s->ones[0].act != KV_PUT || s->ones[0].staged ||
 	    s->ones[0].data.len <= KV_TOGETHER_MAX)
 		return 0;

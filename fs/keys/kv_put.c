@@ -26,6 +26,14 @@ static void choose_place(struct kv_set *s, struct kv_one *one, uint64_t counter)
 	one->is_placed = true;
 }
 
+void fs__kv_forget_place(struct kv_set *s, struct kv_one *one)
+{
+	if (one->staged)
+		fs__reap_later(s->fs, one->staged, FS_REAP_STAGED);
+	one->staged = one->fresh = 0;
+	one->away = 0;
+}
+
 bool fs__kv_unspread(struct kv_set *s)
 {
 	bool any = false;
@@ -33,10 +41,7 @@ bool fs__kv_unspread(struct kv_set *s)
 	for (struct kv_one *one = s->ones; one < s->ones + s->count; one++) {
 		if (!one->away || !fs__spread_refused(s->fs, one->away, one->n.dir))
 			continue;
-		if (one->staged)
-			fs__reap_later(s->fs, one->staged, FS_REAP_STAGED);
-		one->staged = one->fresh = 0;
-		one->away = 0;
+		fs__kv_forget_place(s, one);
 		any = true;
 	}
 	return any;
@@ -181,7 +186,8 @@ static void put_blocks(struct fs_op *op, uint64_t data_id, struct slice v)
 static int add_new(struct fs_op *op, struct kv_set *s, struct kv_one *one, struct kv_one *first)
 {
 	struct fs_make q = {.cred = s->cred, .parent = one->n.dir, .mode = S_IFREG | 0666};
-	fs_ino ino = one->away ? fs__number(one->away, one->fresh) : fresh_at(one, one->n.dir);
+	fs_ino ino = one->away ? fs__number(one->away, one->fresh)
+			       : fresh_at(one, one->staged ? one->staged : one->n.dir);
 	struct fs_inode rec;
 	int err;
 

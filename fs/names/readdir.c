@@ -1,6 +1,6 @@
 /* Listing: pages of dentries in the order of their hashes; ties in the order of their numbers. */
 #include "base/bytes.h"
-#include "fs/fs_internal.h"
+#include "fs/names/spread.h"
 
 #define PAGE_FIRST 256u /* entries of the first request; more than there can be ties */
 #define PAGE_MAX   1024u
@@ -74,6 +74,8 @@ static int give_item(struct listing *l, const struct txn_item *it, const struct 
 	if (have)
 		fs__attr(l->fs, d->ino, &rec, &a);
 	give(l, name, d->ino, d->type, hash_of(it) | d->tie, have ? &a : NULL);
+	if (!l->stopped && !l->tolerant)
+		fs__lease_listed(l->fs, l->dir, d);
 	return 0;
 }
 

@@ -78,9 +78,18 @@ static struct place_load *load_of(struct fs_spread *s, uint16_t place)
 	return &s->loads[place / ROW][place % ROW];
 }
 
-static bool is_heavy(const struct place_load *l)
+/* A few heavy places would fill one disk, while the store as a whole could take more. */
+static bool is_tight(const struct fs *fs)
 {
-	return l->bytes + l->added >= SPREAD_HEAVY_BYTES;
+	return fs->space.least < fs->space.last.blocks_free * fs->space.last.block_size &&
+	       fs->space.least / SPREAD_TIGHT_SHARE < SPREAD_HEAVY_BYTES;
+}
+
+static bool is_heavy(const struct fs *fs, const struct place_load *l)
+{
+	uint64_t tight_bytes = u64_max(fs->space.least / SPREAD_TIGHT_SHARE, SPREAD_HEAVY_MIN);
+
+	return l->bytes + l->added >= (is_tight(fs) ? tight_bytes : SPREAD_HEAVY_BYTES);
 }
 
 static void weigh_task(struct fs *fs, struct fs_task *t)
@@ -101,6 +110,8 @@ static void weigh_task(struct fs *fs, struct fs_task *t)
 		l->added -= added;
 		l->weighed_ns = env_mono_ns(fs->b.env) | 1;
 	}
+	if (!t->stop && fs->b.space && l->bytes >= SPREAD_HEAVY_MIN && l->bytes < SPREAD_HEAVY_BYTES)
+		fs_statfs_ask(fs); /* for is_tight */
 	s->is_weighing = false;
 	s->weigh_ns = env_mono_ns(fs->b.env) + WEIGH_PAUSE_NS;
 	fiber_cond_broadcast(&s->answered);
@@ -113,7 +124,7 @@ static void weigh_if_due(struct fs *fs, uint16_t place, bool may_be_filled)
 	struct fs_spread *s = fs->spread;
 	const struct place_load *l = load_of(s, place);
 	uint64_t now = env_mono_ns(fs->b.env);
-	bool is_due = l->weighed_ns ? is_heavy(l) && now > l->weighed_ns + SPREAD_HEAVY_NS
+	bool is_due = l->weighed_ns ? is_heavy(fs, l) && now > l->weighed_ns + SPREAD_HEAVY_NS
 				    : may_be_filled;
 
 	if (s->is_weighing || now < s->weigh_ns || (!is_due && l->added < SPREAD_WEIGH_BYTES))
@@ -235,11 +246,12 @@ uint16_t fs__spread_place(struct fs *fs, uint64_t counter, fs_ino parent, const 
 		return home;
 	l = load_of(live->spread, home);
 	spreads = live->o.spread_all ||
-		  (size ? *size >= SPREAD_LARGE_BYTES : !fs->claims && spend_credit(live->spread));
-	if (!spreads && (!size || l->added + bytes > BLOCK_SIZE || is_heavy(l)))
+		  (size ? *size >= SPREAD_LARGE_BYTES
+			: (!fs->claims || is_tight(live)) && spend_credit(live->spread));
+	if (!spreads && (!size || l->added + bytes > BLOCK_SIZE || is_heavy(live, l)))
 		weigh_if_due(live, home,
 			     fs__hint_inode(fs, parent, &dir) && dir.data_version >= SPREAD_VERSION_MIN);
-	place = spreads || is_heavy(l) ? run_place(live, counter, bytes) : 0;
+	place = spreads || is_heavy(live, l) ? run_place(live, counter, bytes) : 0;
 	if (!place)
 		l->added += bytes;
 	return place ? place : home;
@@ -286,8 +298,12 @@ void fs__spread_wrote(struct fs *fs, struct fs_node *n, uint64_t size, uint64_t 
 	bytes = u64_min(to - from, limit - n->filled);
 	n->filled += bytes;
 	load_of(s, place)->added += bytes;
-	if (place == s->run)
+	if (place == s->run) {
 		s->run_bytes += bytes;
+		/* The next create then need not wait. A log's small appends announce none. */
+		if (s->run_bytes >= SPREAD_RUN_BYTES / 2 && bytes >= BLOCK_SIZE)
+			(void)probe(live, (uint16_t)((s->run + STRIDE + JITTER / 2) % FS_PLACE_COUNT));
+	}
 	if (to > SPREAD_PRICE)
 		s->credit = u64_min(s->credit + u64_min(bytes, to - SPREAD_PRICE), SPREAD_CREDIT_MAX);
 }

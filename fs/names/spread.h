@@ -9,6 +9,8 @@
 #define SPREAD_LARGE_BYTES (2 * SPREAD_PRICE) /* a file of this size pays for itself */
 #define SPREAD_RUN_BYTES   (4ull << 20)
 #define SPREAD_HEAVY_BYTES (1ull << 30)	 /* of a place whose new files all spread */
+#define SPREAD_HEAVY_MIN   (16ull << 20) /* the same in a tight store, at least */
+#define SPREAD_TIGHT_SHARE 64u		 /* so many heavy places fit on the fullest disk */
 #define SPREAD_WEIGH_BYTES (64ull << 20) /* a mount adds so many between two weighings */
 #define SPREAD_HEAVY_NS	   (60 * NS_PER_S) /* then a heavy place is weighed again */
 #define SPREAD_VERSION_MIN 257u		   /* of a directory that others may have filled */
@@ -35,5 +37,7 @@ bool fs__number_again(struct fs *fs, struct fs_make *q, int *err);
 
 /* lease_ahead.c: a lookup has found @n, and is about to read its inode in another group. */
 void fs__lease_ahead(struct fs *fs, const struct fs_name *n);
+/* A listing of @dir has given out @d. */
+void fs__lease_listed(struct fs *fs, fs_ino dir, const struct fs_dentry *d);
 
 #endif

@@ -59,19 +59,21 @@ test_commands_spread() {
 	all_whole "$MNT"/{values,copied,restored}/*
 }
 test_a_cold_listing_takes_few_requests() {
-	local reads
+	local order reads
 	endpoints
 	MOUNT_OPTIONS=spreadall second_mount
 	mkdir "$MNT2/many"
 	touch_many "$MNT2/many" 400
 	umount "$MNT2"
 	spans_groups 5 "$MNT"/many/1?
-	second_mount
-	ls -l "$MNT2/many" >/dev/null
-	reads=$(mount_figure "$MNT2" reads)
-	umount "$MNT2"
-	note "$reads requests for 400 files"
-	[ "$reads" -lt 300 ] # about 380 files lie in other groups
+	for order in listing names; do
+		second_mount
+		if [ $order = listing ]; then ls -l "$MNT2/many"; else ls -l "$MNT2"/many/*; fi >/dev/null
+		reads=$(mount_figure "$MNT2" reads)
+		umount "$MNT2"
+		note "$reads requests for 400 files, in the order of the $order"
+		[ "$reads" -lt 300 ] # about 380 files lie in other groups
+	done
 }
 test_released_mounts_read_change_and_delete() {
 	local release file
@@ -116,6 +118,11 @@ test_mget_and_mput_reach_all_files_of_a_directory() {
 	px mput d/{1..64}=value
 	[ "$(px mget d/{1..64} | grep -c value)" = 64 ]
 	[ "$(cat "$MNT2"/d/* | wc -c)" = $((64 * 5)) ]
+	perl -e 'open(F, "+<", $ARGV[0]) or die; while (sysseek(F, 0, 0)) { syswrite(F, "value") }' "$MNT2/d/1" 3>&- &
+	remember writer $!
+	timeout 60 "$PAXFS" mget d/{1..64} >"$T/values" || true
+	kill $!
+	[ "$(grep -c value "$T/values")" = 64 ] || die "a writer has starved mget"
 	px mput -- -d/{1..64}
 	rmdir "$MNT2/d"
 	px fsck

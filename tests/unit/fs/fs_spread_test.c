@@ -18,6 +18,7 @@ static struct world {
 	unsigned probes[GROUPS_WIDE + 1];
 	struct txn_claim claim;
 	uint64_t weight;
+	uint64_t free, least;
 	int weigh_err;
 	unsigned weighings;
 	unsigned names;
@@ -227,6 +228,20 @@ SPREAD_CASE(files_share_a_run_until_it_is_full)
 	CHECK_TRUE(fs__place(make(m, 0)) != run);
 }
 
+SPREAD_CASE(a_writer_does_not_wait_for_the_probe_of_its_next_run)
+{
+	uint64_t start_ns;
+
+	count_away(m, 2, MIB);
+	for (unsigned group = 1; group <= GROUPS; group++)
+		world.delay_ns[group] = SPREAD_ANSWER_NS / 2;
+	make(m, SPREAD_RUN_BYTES);
+	CHECK_OK(fiber_sleep(SPREAD_ANSWER_NS / 2));
+	start_ns = m->x->now_ns;
+	CHECK_TRUE(is_away(make(m, 0)));
+	CHECK_TRUE(m->x->now_ns - start_ns < SPREAD_ANSWER_NS / 4);
+}
+
 SPREAD_CASE(runs_fill_the_groups_evenly_and_avoid_place_0)
 {
 	unsigned in_group[GROUPS + 1] = {0};
@@ -315,6 +330,45 @@ SPREAD_CASE(beside_old_nodes_the_mount_counts_alone)
 	CHECK_U64_EQ(world.weighings, 1);
 	pretend_small_files(m, SPREAD_HEAVY_BYTES / 2);
 	CHECK_TRUE(spreads_after(m, NS_PER_S));
+}
+
+static int space(void *ctx, uint64_t *total, uint64_t *free, uint64_t *least)
+{
+	(void)ctx;
+	*total = *free = world.free;
+	*least = world.least;
+	return 0;
+}
+
+static struct fsx_mount *on_disks(struct fsx_mount *m, uint64_t gib, unsigned nodes_per_copy)
+{
+	world.least = gib << 30;
+	world.free = world.least * nodes_per_copy;
+	m->fs->b.space = space;
+	return m;
+}
+
+static bool small_files_spread(struct fsx_mount *m)
+{
+	world.weight = SPREAD_WEIGH_BYTES;
+	pretend_small_files(m, SPREAD_WEIGH_BYTES);
+	spreads_after(m, NS_PER_S);
+	return spreads_after(m, NS_PER_S);
+}
+
+SPREAD_CASE(a_tight_store_spreads_small_files_sooner)
+{
+	CHECK_FALSE(small_files_spread(on_disks(m, 4, 1)));
+	CHECK_FALSE(small_files_spread(on_disks(m, 5, 2)));
+	CHECK_TRUE(small_files_spread(on_disks(m, 4, 2)));
+}
+
+SPREAD_CASE(a_claiming_mount_spends_credit_in_a_tight_store)
+{
+	fsx_claims_begin(m->x);
+	m = on_disks(spreading(fsx_mount_claiming(m->x)), 64, 2);
+	CHECK_U64_EQ(count_away(m, 3, MIB), 0);
+	CHECK_TRUE(spreads_after(on_disks(m, 63, 2), 10 * NS_PER_S));
 }
 
 /* ---- groups in trouble ---- */
@@ -511,6 +565,29 @@ static void mget_and_mput_are_atomic_over_64_groups(void)
 	fsc_run_on(fsx_new(GROUPS_WIDE, 1), tell);
 }
 
+/* ---- puts that race ---- */
+
+static void make_or_delete(struct fsx *x, const struct txn_mini *mini)
+{
+	if (mini->mut_count == 0 || !txn_key_is_block(mini->muts[0].key))
+		return;
+	x->before = NULL;
+	if (fsc_unlink(rival, dir, "p0") != 0)
+		fsc_file(rival, dir, "p0", "");
+}
+
+SPREAD_CASE(an_overtaken_put_keeps_its_data_with_the_inode)
+{
+	rival = spreading(fsx_mount(m->x));
+	rival->fs->o.spread_all = true;
+	for (unsigned i = 0; i < 2; i++) {
+		world.names = 0;
+		m->x->before = make_or_delete;
+		put(m, 2 * MIB);
+		CHECK_TRUE(m->x->before == NULL);
+	}
+}
+
 /* ---- readers ---- */
 
 SPREAD_CASE(a_tree_walk_asks_each_group_once)
@@ -574,6 +651,32 @@ SPREAD_CASE(a_listing_asks_each_group_once)
 	m->x->before = NULL;
 }
 
+static bool pass_over(void *ctx, const struct fs_dirent *d)
+{
+	(void)ctx, (void)d;
+	return true;
+}
+
+SPREAD_CASE(lookups_by_name_after_a_listing_ask_each_group_once)
+{
+	char name[16];
+
+	m->fs->o.spread_all = true;
+	count_away(m, FILES, 0);
+	m->fs->b.is_leased = is_leased;
+	m->x->before = grant_leases;
+	fsc_ino(m, dir, "f0");
+	CHECK_TRUE(world.inode_reads <= 1);
+	CHECK_OK(fs_readdir(m->fs, dir, 2, false, pass_over, NULL));
+	for (unsigned i = 0; i < FILES; i++) {
+		(void)snprintf(name, sizeof(name), "f%u", i);
+		fsc_ino(m, dir, name);
+	}
+	CHECK_TRUE(world.inode_requests <= GROUPS + 4);
+	CHECK_TRUE(world.inode_reads <= FILES);
+	m->x->before = NULL;
+}
+
 SPREAD_CASE(access_times_take_one_write_for_each_group)
 {
 	struct fs_inode rec;
@@ -601,19 +704,24 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_put_goes_by_its_size),
 	CHECK_TEST(a_restore_goes_by_the_sizes),
 	CHECK_TEST(files_share_a_run_until_it_is_full),
+	CHECK_TEST(a_writer_does_not_wait_for_the_probe_of_its_next_run),
 	CHECK_TEST(runs_fill_the_groups_evenly_and_avoid_place_0),
 	CHECK_TEST(a_claiming_mount_makes_spread_files_in_memory),
 	CHECK_TEST(a_new_mount_finds_a_heavy_place_and_sees_it_emptied),
 	CHECK_TEST(a_writer_weighs_again_and_outlasts_a_failure),
 	CHECK_TEST(beside_old_nodes_the_mount_counts_alone),
+	CHECK_TEST(a_tight_store_spreads_small_files_sooner),
+	CHECK_TEST(a_claiming_mount_spends_credit_in_a_tight_store),
 	CHECK_TEST(a_silent_group_gets_one_probe_and_no_file),
 	CHECK_TEST(a_long_link_spreads_and_a_dead_one_does_not),
 	CHECK_TEST(a_file_that_finds_no_space_stays_with_its_directory),
 	CHECK_TEST(a_refused_write_ends_the_run),
 	CHECK_TEST(a_run_avoids_only_the_claims_of_others),
 	CHECK_TEST(mget_and_mput_are_atomic_over_64_groups),
+	CHECK_TEST(an_overtaken_put_keeps_its_data_with_the_inode),
 	CHECK_TEST(a_tree_walk_asks_each_group_once),
 	CHECK_TEST(a_listing_asks_each_group_once),
+	CHECK_TEST(lookups_by_name_after_a_listing_ask_each_group_once),
 	CHECK_TEST(access_times_take_one_write_for_each_group),
 };
 CHECK_MAIN(tests)

@@ -201,8 +201,8 @@ int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *par
 
 /* ---- client_stale.c ---- */
 /* Asks each member once at most. False: none has answered @m, and @r is no result. */
-bool kv__read_stale(struct kv_client *c, const struct txn_mini *m, const struct txn_part *part,
-		    uint64_t deadline_ns, struct txn_result *r);
+bool kv__read_stale(struct kv_client *c, const struct txn_mini *m, const struct txn_part *parts,
+		    uint32_t count, uint64_t deadline_ns, struct txn_result *r);
 
 /* ---- client_lease.c: none of these blocks ---- */
 void kv__lease_open(struct kv_client *c);

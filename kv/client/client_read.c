@@ -96,7 +96,7 @@ int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *par
 	int err = 0;
 
 	c->stats.reads++;
-	if (c->max_stale_ns && n == 1 && !m->claimant && kv__read_stale(c, m, parts, deadline_ns, r))
+	if (c->max_stale_ns && !m->claimant && kv__read_stale(c, m, parts, n, deadline_ns, r))
 		return 0;
 	while (!err && !agreed && !*starved) {
 		now = round_new(c, parts, deadline_ns);

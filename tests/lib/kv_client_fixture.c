@@ -120,8 +120,11 @@ static struct kcf_call *record(struct kcf *k, const char *address, uint8_t type,
 	c->node = (uint32_t)atoi(strrchr(address, ':') + 1) - 100;
 	for (unsigned i = 0; i < n; i++)
 		buf_add_slice(&all, parts[i]);
-	if (type == KV_EXEC || type == KV_READ || type == KV_ADMIN || watches(type)) {
+	if (type == KV_EXEC || type == KV_READ || type == KV_READ_STALE || type == KV_ADMIN ||
+	    watches(type)) {
 		CHECK_OK(kv_group_request_decode(buf_slice(&all), &q));
+		if (type == KV_READ_STALE)
+			CHECK_OK(kv_stale_read_decode(q.body, &(uint64_t){0}, &q.body));
 		c->group = q.group;
 		CHECK_OK(buf_set(&c->body, q.body));
 	}
@@ -267,7 +270,7 @@ static int serve(struct kcf *k, const struct kcf_call *c, const struct kcf_fate 
 	}
 	if (c->type == KV_EXEC)
 		execute(k, c, f->status, out);
-	else if (c->type == KV_READ)
+	else if (c->type == KV_READ || c->type == KV_READ_STALE)
 		do_read(k, c, f->status, out);
 	else if (watches(c->type))
 		return serve_watch(k, c, out);

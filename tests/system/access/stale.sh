@@ -6,9 +6,14 @@
 address() { cut -d, -f"$1" <<<"$EP"; }
 stale() { px get --max-stale 1h "$@"; }
 
+put_apart() { # the name and the contents lie in different groups
+	px del dir/whole || true
+	px put dir/whole -f "$T/whole" && spans_groups 2 dir dir/whole
+}
 test_beside_leaders() {
-	store_up 3 1
-	head -c 1M /dev/urandom | tee "$T/whole" | px put dir/whole
+	store_up 3 2
+	head -c 1M /dev/urandom >"$T/whole"
+	soon put_apart
 	head -c 2M /dev/urandom | tee "$T/large" | px put dir/large
 	px put dir/key value
 	[ "$(px get --max-stale 1ms -o json dir/key)" = "$(px get -o json dir/key)" ]
@@ -20,7 +25,7 @@ test_beside_leaders() {
 signal_others() { for node in 1 2 3; do [ "$node" = "$1" ] || kill_node "$node" "$2"; done; }
 answers_alone() { # a follower needs some heartbeats for its first proof
 	signal_others "$1" STOP
-	[ "$(stale -t 5 -e "$(address "$1")" dir/key)" = value ] && return
+	[ "$(stale -t 5 -e "$(address "$1")" dir/key)" = value ] && stale -t 5 -e "$(address "$1")" dir/whole >/dev/null && return
 	signal_others "$1" CONT
 	return 1
 }
@@ -28,7 +33,7 @@ test_a_follower_answers_alone() {
 	local follower
 	endpoints
 	until_true 30 all_serving
-	follower=$(($(leader_of 1) % 3 + 1))
+	follower=$(seq 3 | grep -vx -m 1 -e "$(leader_of 1)" -e "$(leader_of 2)")
 	soon answers_alone "$follower"
 	signal_others "$follower" KILL
 	stale dir/whole | cmp "$T/whole"

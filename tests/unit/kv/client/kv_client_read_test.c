@@ -383,6 +383,45 @@ static void a_stale_map_is_fetched_again(void)
 	kcf_run(&k, move_story);
 }
 
+/* The name has version 5, and lies in group 1. The inode lies in group 2. */
+static bool needs_leaders(struct kcf *f, uint64_t inode_version, uint32_t block_group)
+{
+	const uint32_t groups[] = {1, 2, block_group};
+	struct txn_result r;
+	struct txn_mini m;
+
+	txn_mini_init(&m);
+	txn_result_init(&r);
+	for (unsigned i = 0; i < 3; i++) {
+		uint8_t bytes[64];
+		struct slice key = kcf_key(f, groups[i], "", bytes);
+
+		bytes[TXN_KEY_HEAD - 1] = (uint8_t)"DIB"[i];
+		kcf_put(f, key, slice_str("v"), i == 1 ? inode_version : 5);
+		txn_get(&m, key);
+	}
+	kcf_forget(f);
+	CHECK_OK(txn_exec(kv_client_executor(f->client), &m, &r));
+	CHECK_U64_EQ(r.reads[1].value.version, inode_version);
+	txn_result_release(&r);
+	txn_mini_release(&m);
+	return kcf_count(f, KV_READ) > 0;
+}
+
+static void stale_file_story(struct kcf *f)
+{
+	kcf_client(f, false);
+	kv_client_allow_stale(f->client, NS_PER_S);
+	CHECK_TRUE(needs_leaders(f, 4, 2));
+	CHECK_FALSE(needs_leaders(f, 5, 2));
+	CHECK_TRUE(needs_leaders(f, 5, 1));
+}
+
+static void a_stale_inode_is_as_new_as_its_name(void)
+{
+	kcf_run(&k, stale_file_story);
+}
+
 static void wrong_shard_for_a_while(struct kcf *f, const struct kcf_call *c,
 				    struct kcf_fate *fate)
 {
@@ -716,6 +755,7 @@ static const struct check_test tests[] = {
 	T(an_interrupt_ends_the_wait_of_a_refused_request),
 	T(an_unanswered_large_commit_may_have_happened),
 	T(a_stale_map_is_fetched_again),
+	T(a_stale_inode_is_as_new_as_its_name),
 	T(a_move_under_way_is_waited_for),
 	T(a_new_map_is_used_at_once_after_a_freeze),
 	T(a_read_logs_nothing),

@@ -58,21 +58,22 @@ test_commands_spread() {
 	spans_groups 3 "$MNT"/restored/*
 	all_whole "$MNT"/{values,copied,restored}/*
 }
-test_a_cold_listing_takes_few_requests() {
-	local order reads
+# fs_spread_test counts the requests. Here, leases that lapse on a busy machine would add some.
+test_lookups_after_a_listing_lease_ahead() {
+	local order leased
 	endpoints
 	MOUNT_OPTIONS=spreadall second_mount
 	mkdir "$MNT2/many"
 	touch_many "$MNT2/many" 400
 	umount "$MNT2"
 	spans_groups 5 "$MNT"/many/1?
-	for order in listing names; do
+	for order in cat sort; do
 		second_mount
-		if [ $order = listing ]; then ls -l "$MNT2/many"; else ls -l "$MNT2"/many/*; fi >/dev/null
-		reads=$(mount_figure "$MNT2" reads)
+		find "$MNT2/many" -mindepth 1 | $order | sed -n 1,100p | xargs stat >/dev/null
+		leased=$(mount_figure "$MNT2" leased)
 		umount "$MNT2"
-		note "$reads requests for 400 files, in the order of the $order"
-		[ "$reads" -lt 300 ] # about 380 files lie in other groups
+		note "$order: $leased inodes are leased after 100 lookups"
+		[ "$leased" -gt 250 ]
 	done
 }
 test_released_mounts_read_change_and_delete() {

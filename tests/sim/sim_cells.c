@@ -75,6 +75,12 @@ SIM_WRAP(struct cell_origin, cell_origin_of, (struct slice key))
 	return file ? (struct cell_origin){file, 32 + blocks[file]++ % 64} : __real_cell_origin_of(key);
 }
 
+/* Those files mix in almost every set, so no set would get an extent. */
+SIM_WRAP(bool, cell__note_set, (struct cell_store * s, const struct cell_source *from))
+{
+	return __real_cell__note_set(s, from) || from->count % 4 != 3;
+}
+
 /* Earlier generations keep their schedules: their transfers and shard moves get no cells. */
 SIM_WRAP(uint32_t, engine_chunk_blocks, (struct slice chunk, uint32_t *offsets, uint32_t max))
 {

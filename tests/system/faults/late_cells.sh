@@ -76,6 +76,15 @@ test_a_stop_and_a_failed_start_make_no_blobs() {
 	for n in 2 3; do start $n; done
 	all_lies_in_sound_cells
 }
+test_a_transfer_survives_a_power_cut() {
+	endpoints
+	join 4 --data "$T/ssd/4" --blocks "$T/hdd/4"
+	px groups members 1 1,3,4
+	soon holds groups '.groups[1].members == [1, 3, 4]'
+	power_off
+	power_on
+	all_lies_in_sound_cells
+}
 test_a_sync_without_space_costs_one_restart() {
 	endpoints
 	lead_all 1
@@ -89,24 +98,16 @@ test_a_sync_without_space_costs_one_restart() {
 	soon offers 1000
 	put_many wary 72
 	soon test ! -e "$T/ssd/3/blocks.full"
+	remove wary
 }
 test_a_leader_whose_sync_hangs_is_replaced() {
 	endpoints
 	lead_all 3
 	bad_disk 3 "delay=900000 sync $T/hdd/3/paxfs-*/[0-9]* from=1"
-	put_many during 160
-	soon holds groups '.groups[1] | .leader == 1 or .leader == 2'
+	put_many during 144
+	soon holds groups '.groups[1] | .leader > 0 and .leader != 3'
 	power_off
 	bad_disk 3
-	power_on
-	all_lies_in_sound_cells
-}
-test_a_transfer_survives_a_power_cut() {
-	endpoints
-	join 4 --data "$T/ssd/4" --blocks "$T/hdd/4"
-	px groups members 1 1,2,4
-	soon holds groups '.groups[1].members == [1, 2, 4]'
-	power_off
 	power_on
 	all_lies_in_sound_cells
 }

@@ -14,6 +14,7 @@
 #include "kv/node/block_dir.h"
 #include "kv/node/status/node_vitals.h"
 
+#define STALL_NS   (KV_BLOCKS_STALL_S * NS_PER_S)
 #define REFUSED_NS (5 * NS_PER_S)  /* a disk that has refused growth counts as full so long */
 #define FAILING_NS (10 * NS_PER_S) /* of other errors in a row; a lack of descriptors may pass */
 
@@ -24,6 +25,7 @@ struct disk_call { /* on its thread's stack */
 	TAILQ_ENTRY(disk_call) link;
 	struct block_disk *disk;
 	uint64_t began_ns;
+	_Atomic bool reads;
 };
 
 struct block_disk {
@@ -33,7 +35,8 @@ struct block_disk {
 	const struct kv_node_config *cfg;
 	struct block_dir dir;
 	uint64_t id;
-	bool stalls; /* as the log last said */
+	bool stalls, data_stalls; /* as the log last said */
+	uint64_t relieved_ns;
 	_Atomic uint64_t full_until_ns, refuses_until_ns;
 	_Atomic uint32_t wary_puts; /* so many further puts are synced at once; one thread puts */
 	uint64_t failing_ns; /* since when growth fails, or 0; of the thread that backs */
@@ -107,8 +110,8 @@ static int disk_back(struct cell_device *device, uint32_t cell, uint32_t count, 
 	struct disk_call call;
 	struct cell_device *files = begin(device, &call);
 
-	die_if_gone(
-		call.disk); /* without the link, this call would make a directory in its place */
+	/* Without the link, this call would make a directory in its place. */
+	die_if_gone(call.disk);
 	return note_growth(call.disk, end(&call, files->ops->back(files, cell, count, m), m), m);
 }
 
@@ -152,6 +155,7 @@ static int disk_read(struct cell_device *device, uint32_t cell, void *const *blo
 	struct disk_call call;
 	struct cell_device *files = begin(device, &call);
 
+	call.reads = true;
 	return end(&call, files->ops->read(files, cell, blocks, count, from_disk), NULL);
 }
 
@@ -283,11 +287,40 @@ struct block_disk_look block_disk_look(struct block_disk *d)
 	if (!TAILQ_EMPTY(&d->calls))
 		look.stall_ns = mono_clock_ns() - TAILQ_FIRST(&d->calls)->began_ns;
 	pthread_mutex_unlock(&d->lock);
-	d->stalls = look.stall_ns >= KV_BLOCKS_STALL_S * NS_PER_S;
+	d->stalls = look.stall_ns >= STALL_NS;
 	if (d->stalls && !stalled)
 		log_warn("the --blocks disk stalls: a call to %s has waited for %d s", look.path,
 			 KV_BLOCKS_STALL_S);
 	else if (stalled && !d->stalls)
 		log_info("the --blocks disk answers again");
 	return look;
+}
+
+bool block_disk_wants_relief(struct block_disk *d)
+{
+	uint64_t now_ns = mono_clock_ns();
+	const struct disk_call *call;
+	bool hangs = false;
+
+	if (now_ns < d->relieved_ns + STALL_NS)
+		return false;
+	pthread_mutex_lock(&d->lock);
+	TAILQ_FOREACH(call, &d->calls, link)
+		hangs |= call->reads && call->began_ns + STALL_NS <= now_ns;
+	pthread_mutex_unlock(&d->lock);
+	if (hangs)
+		d->relieved_ns = now_ns;
+	return hangs;
+}
+
+void block_disk_note_data_stall(struct block_disk *d, uint64_t stall_ns)
+{
+	bool stalled = d->data_stalls;
+
+	d->data_stalls = stall_ns >= STALL_NS;
+	if (d->data_stalls && !stalled)
+		log_warn("the --data disk stalls: a write to %s has waited for %d s", d->data->path,
+			 KV_BLOCKS_STALL_S);
+	else if (stalled && !d->data_stalls)
+		log_info("the --data disk answers again");
 }

@@ -23,5 +23,9 @@ int block_disk_open(struct datadir *data, const struct kv_node_config *cfg, stru
 struct cell_device *block_disk_device(struct block_disk *d); /* freeing the device frees @d */
 /* On the loop: it does not wait for the disk. Logs a long stall, and its end. */
 struct block_disk_look block_disk_look(struct block_disk *d);
+/* On the loop. While a read hangs, this is true once in KV_BLOCKS_STALL_S. */
+bool block_disk_wants_relief(struct block_disk *d);
+/* On the loop: logs a long stall of the other disk, whose oldest write has this age, and its end. */
+void block_disk_note_data_stall(struct block_disk *d, uint64_t stall_ns);
 
 #endif

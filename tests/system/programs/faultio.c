@@ -13,7 +13,7 @@
  *               delay=MS          the call takes so much longer
  *               drop              the call does nothing and says that all went well
  *   OPERATIONS  comma-separated: write (pwrite, writev ... too), sync (fsync, fdatasync, and writes
- *               to descriptors that are O_DSYNC), allocate, truncate
+ *               to descriptors that are O_DSYNC), allocate, truncate, preadv
  *   PATTERN     fnmatch(3) on the descriptor's path; `*` matches `/`, too
  *   WHEN        k=N (the N-th that matches since the rules were read), from=N, upto=N,
  *               p=PERCENT,SEED
@@ -44,7 +44,7 @@
 #define RULES_MAX 16
 #define HITS_MAX 200
 
-enum operation { OP_WRITE = 1, OP_SYNC = 2, OP_ALLOCATE = 4, OP_TRUNCATE = 8 };
+enum operation { OP_WRITE = 1, OP_SYNC = 2, OP_ALLOCATE = 4, OP_TRUNCATE = 8, OP_PREADV = 16 };
 enum action { FAIL = 1, TEAR, DELAY, DROP };
 enum when { EXACTLY, FROM, UPTO, PERCENT };
 
@@ -115,7 +115,8 @@ static unsigned operations_of(const char *list)
 {
 	return (strstr(list, "write") ? OP_WRITE : 0u) | (strstr(list, "sync") ? OP_SYNC : 0u) |
 	       (strstr(list, "allocate") ? OP_ALLOCATE : 0u) |
-	       (strstr(list, "truncate") ? OP_TRUNCATE : 0u);
+	       (strstr(list, "truncate") ? OP_TRUNCATE : 0u) |
+	       (strstr(list, "preadv") ? OP_PREADV : 0u);
 }
 
 static bool parse_when(struct rule *r, const char *text)
@@ -359,6 +360,11 @@ ssize_t pread(int fd, void *p, size_t len, off_t at)
 
 ssize_t preadv(int fd, const struct iovec *v, int count, off_t at)
 {
+	struct rule r = judge(fd, OP_PREADV);
+	ssize_t rc = 0;
+
+	if (is_over(&r, 0, &rc))
+		return rc;
 	return meets_bad_sector(fd, length_of(v, count), at) ? -1 : real_preadv(fd, v, count, at);
 }
 

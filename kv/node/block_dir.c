@@ -12,6 +12,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/disk_id.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
@@ -109,6 +110,18 @@ static int choose_path(const struct datadir *data, const char *parent, struct bl
 
 /* ---- directory and link ---- */
 
+static int cannot_create(const struct block_dir *b, struct msg *m)
+{
+	bool is_denied = errno == EACCES;
+	int err = cannot("create", b->path, m);
+	char *parent = parent_of(b->path);
+
+	if (is_denied)
+		msg_add(m, "; once that disk is mounted, run `chown %u %s`", geteuid(), parent);
+	mem_free(parent);
+	return err;
+}
+
 /* Another node's files suggest that the data directory is only an empty mount point. */
 static int create(const struct datadir *data, const struct block_dir *b, uint64_t predecessor,
 		  struct msg *m)
@@ -124,16 +137,14 @@ static int create(const struct datadir *data, const struct block_dir *b, uint64_
 			"their node is gone",
 			other, data->path);
 	else if (mkdir(b->path, 0700) != 0 && errno != EEXIST)
-		err = cannot("create", b->path, m);
-	if (err && !other)
-		msg_add(m, "; mount that disk, and let the node's user own the directory");
+		err = cannot_create(b, m);
 	mem_free(other);
 	return err;
 }
 
-static int check_cells(const struct block_dir *b, struct msg *m)
+static int check_cells(const struct block_dir *b, const char *probed, struct msg *m)
 {
-	struct cell_device *device = cell_device_dir(b->path, ".");
+	struct cell_device *device = cell_device_dir(probed, ".");
 	bool suits = device && device->writable;
 	char *parent = parent_of(b->path);
 
@@ -178,23 +189,46 @@ bool block_dir_is_gone(const struct block_dir *b, const struct datadir *data)
 	return !is_same(&linked, &opened);
 }
 
+/* The step also sets the link: a service starts without --blocks, and would take the files for lost. */
+static int advise_move(const char *from, const char *link, const struct datadir *data,
+		       const struct block_dir *b, struct msg *m)
+{
+	char *parent = parent_of(b->path);
+	int err = ERR_IDENTITY;
+
+	if (datadir_has(data, b->path))
+		(void)msg_set(m, 0,
+			      "both %s and %s have block files of this node: keep the complete and "
+			      "current set, and rename the other directory",
+			      from, b->path);
+	else if (access(parent, W_OK) != 0)
+		err = cannot_create(b, m);
+	else if (check_cells(b, parent, m) != 0)
+		err = ERR_UNSUPPORTED;
+	else
+		(void)msg_set(m, 0,
+			      "the node has its block files elsewhere: correct --blocks, or run "
+			      "`mv -T %s %s && ln -sfT %s %s`",
+			      from, b->path, b->path, link);
+	mem_free(parent);
+	return err;
+}
+
 /* Nothing tells which of two sets of files is current. */
 static int check_single(const struct datadir *data, const struct block_dir *b, struct msg *m)
 {
 	struct stat linked, chosen;
 	char *link, real[PATH_MAX];
+	int err;
 
 	if (!datadir_has(data, BLOCK_DIR_LINK) ||
 	    (fstatat(data->fd, BLOCK_DIR_LINK, &linked, 0) == 0 && stat(b->path, &chosen) == 0 &&
 	     is_same(&linked, &chosen)))
 		return 0;
 	link = datadir_path(data, BLOCK_DIR_LINK);
-	(void)msg_set(
-		m, 0,
-		"the node has its block files elsewhere: correct --blocks, or run `mv -T %s %s`",
-		realpath(link, real) ? real : link, b->path);
+	err = advise_move(realpath(link, real) ? real : link, link, data, b, m);
 	mem_free(link);
-	return ERR_IDENTITY;
+	return err;
 }
 
 static int lock(struct block_dir *b, struct msg *m)
@@ -221,21 +255,27 @@ static uint64_t read_starts(const struct datadir *d) /* 0: not known */
 	return starts;
 }
 
+bool block_dir_is_newer(const struct datadir *blocks, const struct datadir *data)
+{
+	uint64_t own = read_starts(data);
+
+	return own != 0 && own < read_starts(blocks);
+}
+
 /* An old copy of the data directory would take the newer cells for free ones, and punch them. */
 static int count_start(const struct datadir *data, const struct block_dir *b, struct msg *m)
 {
 	const struct datadir disk = {.path = b->path, .fd = b->fd};
-	uint64_t own = read_starts(data), seen = read_starts(&disk);
 	uint8_t next[8];
 	int err;
 
-	if (own != 0 && own < seen)
+	if (block_dir_is_newer(&disk, data))
 		return msg_set(
 			m, ERR_AMNESIA,
 			"%s is an older copy than its block files in %s: start the current data "
 			"directory if you can",
 			data->path, b->path);
-	le64_put(next, u64_max(own, seen) + 1);
+	le64_put(next, u64_max(read_starts(data), read_starts(&disk)) + 1);
 	err = datadir_write(data, STARTS, slice_of(next, sizeof(next)), m);
 	if (!err && (err = datadir_write(&disk, STARTS, slice_of(next, sizeof(next)), m)) != 0)
 		(void)msg_wrap(m, err, "the --blocks disk");
@@ -261,18 +301,28 @@ static int open_chosen(const struct datadir *data, struct block_dir *b, uint64_t
 		err = create(data, b, predecessor, m);
 	if (!err)
 		err = lock(b, m);
-	if (!err && links && (err = check_cells(b, m)) != 0 && is_new)
+	if (!err && links && (err = check_cells(b, b->path, m)) != 0 && is_new)
 		(void)rmdir(b->path);
 	if (!err && links)
 		err = make_link(data, b, m);
 	return err ? err : count_start(data, b, m);
 }
 
+/* Does `blocks` lead to another disk? @real gets its path. */
+static bool lies_apart(const struct datadir *data, char real[PATH_MAX])
+{
+	char *link = datadir_path(data, BLOCK_DIR_LINK);
+	bool is_apart = realpath(link, real) && disk_id(real) != disk_id(data->path);
+
+	mem_free(link);
+	return is_apart;
+}
+
 /* Without --blocks. A successor stays on the disk of its predecessor @old, which may be NULL. */
 static int follow_link(const struct datadir *data, const char *old, struct block_dir *b,
 		       struct msg *m)
 {
-	char *parent;
+	char *parent, real[PATH_MAX];
 	int err;
 
 	b->path = block_dir_of_link(data->fd, BLOCK_DIR_LINK);
@@ -281,10 +331,12 @@ static int follow_link(const struct datadir *data, const char *old, struct block
 			       data->path, b->path);
 	if (b->path || has_entry(data, BLOCK_DIR_LINK "/" STARTS)) /* or it was moved here */
 		return 0;
+	if (lies_apart(data, real) && datadir_has(data, BLOCK_DIR_LINK))
+		return 0; /* a full or new disk has no count */
 	if (has_entry(data, STARTS))
 		return msg_set(m, ERR_IDENTITY,
-			       "the link %s/" BLOCK_DIR_LINK
-			       " is missing: give --blocks to restore it",
+			       "the block files are missing from %s/" BLOCK_DIR_LINK
+			       ": mount their disk, or give --blocks to restore the link",
 			       data->path);
 	if (!old || has_entry(data, BLOCK_DIR_LINK))
 		return 0;
@@ -292,6 +344,20 @@ static int follow_link(const struct datadir *data, const char *old, struct block
 	err = choose_path(data, parent, b, m);
 	mem_free(parent);
 	return err;
+}
+
+/* The operator may have mounted or linked another disk there. Its directory can have any name. */
+static int adopt(const struct datadir *data, struct block_dir *b, struct msg *m)
+{
+	char real[PATH_MAX];
+	int err;
+
+	if (!lies_apart(data, real))
+		return 0;
+	b->path = mem_must_strdup(real);
+	log_info("%s lies on another disk, which counts as that of --blocks", real);
+	err = lock(b, m);
+	return err ? err : count_start(data, b, m);
 }
 
 int block_dir_open(const struct datadir *data, const char *parent, struct block_dir *out,
@@ -308,11 +374,12 @@ int block_dir_open(const struct datadir *data, const char *parent, struct block_
 		log_info("opening the block files in %s", out->path); /* the disk may hang */
 		err = open_chosen(data, out, old ? birth_of(old) : 0, m);
 		other = err ? NULL : find_other(out->path, 0);
+	} else if (!err) {
+		err = adopt(data, out, m);
 	}
 	if (other)
 		log_warn("%s has the block files of an earlier node: remove it once `paxfs health` "
-			 "is "
-			 "OK, or if the new copies need its space",
+			 "is OK, or if the new copies need its space",
 			 other);
 	mem_free(other);
 	mem_free(old);

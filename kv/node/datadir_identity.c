@@ -80,7 +80,10 @@ int datadir__identity_write(struct datadir *d, uint32_t node, uint64_t birth, ui
 			    struct msg *m)
 {
 	if (node == 0)
-		return msg_set(m, ERR_INVAL, "%s is empty: a new node needs --id or --join", d->path);
+		return msg_set(m, ERR_INVAL,
+			       "%s is empty: a new node needs --id or --join; for an existing one, "
+			       "mount its --data disk",
+			       d->path);
 	d->birth = birth ? birth : 1; /* 0 stands for "unknown" */
 	d->created_ns = wall_ns;
 	d->created = true;

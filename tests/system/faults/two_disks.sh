@@ -150,6 +150,7 @@ test_a_missing_disk_stops_the_node() {
 	refuses 1 'the --blocks disk is missing' --blocks "$T/hdd1"
 	rmdir "$T/hdd1" # nothing was written there
 	move_mount "$T/data/n1" "$T/ssd"
+	refuses 1 'mount its --data disk'
 	refuses 1 'mount the --data disk' --id 1 --blocks "$T/away"
 	move_mount "$T/ssd" "$T/data/n1"
 	start 1 --blocks "$T/away"
@@ -189,10 +190,27 @@ test_block_files_move() {
 		node_kill 1
 		refuses 1 'has its block files elsewhere' --blocks "$T/hdd$n"
 		follow mv
-		start 1 --blocks "$T/hdd$n"
+		start 1 # as a service does
 		put_many "new$n" 8
 	done
 	is_sound
+	node_kill 1
+	mount --mkdir -t tmpfs paxfs-test "$T/hdd3"
+	refuses 1 'needs a writable ext4 or XFS' --blocks "$T/hdd3"
+	cp -a "$T"/hdd2/paxfs-* "$T/hdd1"
+	refuses 1 'both .* have block files' --blocks "$T/hdd1"
+}
+test_a_disk_mounted_on_blocks_counts() {
+	begin
+	new_store 1 tmpfs:8000
+	hard_disk "$T/hdd1" 200
+	node_kill 1
+	mount --mkdir --bind "$T/hdd1" "$T/data/n1/blocks"
+	start 1
+	soon holds status '.nodes[0] | .disk_total_bytes == .disks.blocks.total_bytes'
+	node_kill 1
+	umount "$T/data/n1/blocks"
+	refuses 1 'mount their disk'
 }
 test_the_last_release_follows_the_link() {
 	[ -x "$LEVEL5" ] || die "$LEVEL5 is not built: run make releases"
@@ -225,8 +243,22 @@ test_each_disk_hangs() {
 	bad_disk 3 "delay=8000 sync $T/data/n3/log/* from=1"
 	put "$MNT" d0/last 1
 	soon finds 'the --data disk of node 3 stalls'
+	soon says 3 'the --data disk stalls'
 	bad_disk 3
 	is_sound
+}
+# Only large reads: a small one would also hold up the next entry.
+test_hung_reads_go_to_another_node() {
+	store_on 3 8000 300
+	lead_all 3
+	head -c 4M "$T/pool" | px put file
+	{
+		bad_disk 3 "delay=900000 preadv $T/hdd3/* from=1"
+		dd iflag=direct bs=1M skip=3 count=1 <&5 >"$T/read" 3>&- & # no signal ends it
+	} 5<"$MNT/file"
+	soon cmp -n 1M "$T/read" "$T/pool" 0 3M
+	wait $!
+	says 3 'the --blocks disk stalls'
 }
 test_a_successor_takes_a_new_hard_disk() {
 	store_on 3 8000 300
@@ -300,9 +332,14 @@ test_setup_and_leave() {
 	for more in '--blocks /srv/hdd' ''; do machine "$setup $more -o json" | jq -en 'input.blocks == "/srv/hdd"'; done
 	exits 1 'has other settings' machine "$setup --blocks /srv/other"
 	machine 'cd /etc/systemd/system/*.d; grep -x RequiresMountsFor=/srv/hdd *; grep -x ReadWritePaths=-/srv/hdd *'
+	machine "cp -a /srv/data/blocks.starts /srv/first.starts; systemctl -q stop paxfs-node@7400.service; $setup"
 	machine "paxfs put -e $(at 0) file <$T/pool"
 	[ "$(used_mib "$T/hdd1")" -ge $POOL_MIB ]
 	exits 0 'kept /srv/hdd' machine 'paxfs leave --force; touch /srv/data/paxfs-left'
+	exits 1 'chown [0-9]* /srv/bin/. *$' machine 'paxfs node --data /srv/data --listen 127.0.0.1 --blocks /srv/bin'
+	machine 'cp -a /srv/data /srv/copy; cp -a /srv/first.starts /srv/copy/blocks.starts'
+	exits 0 'a newer copy' machine 'paxfs leave --data /srv/copy --delete-data'
+	[ "$(used_mib "$T/hdd1")" -ge $POOL_MIB ]
 	exits 1 'mount their disk' machine "umount /srv/hdd; $leave"
 	machine "mount --bind $T/hdd1 /srv/hdd; $leave"
 	[ "$(ls -A "$T/hdd1")" = lost+found ]

@@ -185,7 +185,7 @@ static int delete_blocks(const struct leave *l, int dir, uid_t uid)
 		err = node_data_delete_blocks(dir, BLOCK_DIR_LINK, uid, &m);
 	if (!err)
 		return CLI_OK;
-	if (l->forced)
+	if (l->forced || err == ERR_STALE)
 		return cli_error(CLI_OK, "%s", m.text);
 	return cli_error(CLI_FAILED, "%s; %s, and repeat this command; --force leaves them there",
 			 m.text, err == ERR_NOT_FOUND ? "mount their disk" : "correct that");

@@ -120,14 +120,17 @@ void node_data_delete(int dir_fd, uid_t uid)
 	(void)setfsuid(0);
 }
 
-static int delete_blocks(int dir_fd, const char *link, const char *path, uid_t uid, struct msg *m)
+static int delete_blocks(int dir_fd, const char *link, char *path, uid_t uid, struct msg *m)
 {
 	int fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC), err = 0;
+	const struct datadir blocks = {.path = path, .fd = fd}, data = {.path = path, .fd = dir_fd};
 
 	if (fd < 0)
 		return msg_set(m, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, "%s", strerror(errno));
 	if (flock(fd, LOCK_EX | LOCK_NB) != 0)
 		err = msg_set(m, ERR_LOCKED, "a node still uses them");
+	else if (strcmp(link, BLOCK_DIR_LINK) == 0 && block_dir_is_newer(&blocks, &data))
+		err = msg_set(m, ERR_STALE, "a newer copy of the data directory uses them");
 	else
 		node_data_delete(fd, uid);
 	(void)setfsuid(uid);
@@ -216,7 +219,7 @@ void node_data_advise_owner(const char *dir, struct msg *m)
 	const struct passwd *user =
 		strcasestr(m->text, strerror(EACCES)) ? service_user_of(dir) : NULL;
 
-	if (!user || user->pw_uid != geteuid())
+	if (!user || user->pw_uid != geteuid() || strstr(m->text, "`chown "))
 		return;
 	msg_add(m, "; if root has made files there, ");
 	add_chown(dir, m);

@@ -28,7 +28,8 @@ bool node_data_is_blank(const char *dir);
 /* Removes all that @uid owns below @dir_fd, except on other disks and in lost+found. */
 void node_data_delete(int dir_fd, uid_t uid);
 /* The same for the directory of --blocks to which @link in @dir_fd leads, if there is such a link; the
- * link goes last. ERR_NOT_FOUND: that directory is missing. ERR_LOCKED, ERR_IO. */
+ * link goes last. ERR_NOT_FOUND: that directory is missing. ERR_STALE: it belongs to a newer copy of
+ * @dir_fd. ERR_LOCKED, ERR_IO. */
 int node_data_delete_blocks(int dir_fd, const char *link, uid_t uid, struct msg *m);
 /* If root runs a node in a directory of the services' user, the process becomes that user: the
  * service could not open root's files. It stays root if it @mounts, or if root has already run the

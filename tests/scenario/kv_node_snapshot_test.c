@@ -504,18 +504,36 @@ static void fetched_chunks_count(void)
 	CHECK_TRUE(here->space.balance + kv__fetch_copied(here->list[2]) <= GIB);
 }
 
-static bool reports_excess(struct kvf *k, void *group)
+static struct kv_group_report report_of_group_1(void)
 {
 	struct buf bytes = BUF_INIT;
+	struct kv_group_report x;
 	struct kv_report r;
-	bool reports;
 
 	kv__report_encode(here, KV_LEVEL, true, &bytes);
 	CHECK_OK(kv_report_decode(buf_slice(&bytes), &r));
-	reports = r.groups[1].holds == KV_HOLDS_NOTHING && r.groups[1].to_copy > 0;
+	x = r.groups[1];
 	kv_report_release(&r);
 	buf_release(&bytes);
-	return reports && has_left(k, group);
+	return x;
+}
+
+static void a_high_estimate_fits_an_equal_disk(void)
+{
+	run_here(idle_story);
+	here->membership.engine_stats = (struct engine_stats){.disk_bytes = 9 * GIB};
+	here->groups[1]->stats.size = (struct engine_size){.bytes = 11 * GIB};
+	(void)account_with(7 * GIB);
+	CHECK_U64_EQ(report_of_group_1().bytes, 11 * GIB);
+	(void)account_with(GIB);
+	CHECK_U64_EQ(report_of_group_1().bytes / GIB, 9);
+}
+
+static bool reports_excess(struct kvf *k, void *group)
+{
+	struct kv_group_report x = report_of_group_1();
+
+	return x.holds == KV_HOLDS_NOTHING && x.to_copy > 0 && has_left(k, group);
 }
 
 static void unfit_story(struct kvf *k)
@@ -699,6 +717,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_refused_snapshot_frees_garbage),
 	CHECK_TEST_WITH(setup, teardown, fetched_chunks_count),
 	CHECK_TEST_WITH(setup, teardown, a_learner_reports_a_low_estimate),
+	CHECK_TEST_WITH(setup, teardown, a_high_estimate_fits_an_equal_disk),
 	CHECK_TEST_WITH(setup, teardown, a_rest_hides_no_old_copy),
 	CHECK_TEST_WITH(setup, teardown, an_abandoned_transfer_frees_garbage),
 	CHECK_TEST_WITH(setup, teardown, writers_wait_for_a_follower_without_space),

@@ -18,4 +18,7 @@ void kv__estimate_round(struct kv_node *n, uint64_t now_ns);
 /* Sets chosen[id] for the groups with the oldest estimates, which the caller then renews. */
 void kv__estimate_choose(struct kv_node *n, uint64_t now_ns, bool *chosen);
 
+/* node_report.c: the part of the groups' estimates that a new member needs on its disk; at most 1. */
+double kv__stored_part(const struct kv_node *n);
+
 #endif

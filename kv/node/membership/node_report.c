@@ -43,6 +43,25 @@ uint64_t kv__group_bytes(const struct node_group *g)
 	return kv__size_bytes(g->node, &g->stats.size);
 }
 
+/* Estimates count names and inodes before compression, and may be too high. All groups fit on this
+ * disk, so their sum must not keep them from an equal one. An ample disk changes no estimate. */
+double kv__stored_part(const struct kv_node *n)
+{
+	const struct engine_stats *e = &n->membership.engine_stats;
+	const struct kv_account *a = &n->space.own.account;
+	uint64_t most = e->disk_bytes + e->unflushed_bytes + a->writable / 2, sum;
+	struct engine_size all = {0};
+
+	for (uint32_t i = 0; i < n->group_count; i++) {
+		if (!n->groups[i])
+			continue;
+		all.bytes += n->groups[i]->stats.size.bytes;
+		engine_size_add(&all, &n->groups[i]->stats.size);
+	}
+	sum = engine_size_bytes(&all, &all, e);
+	return a->known && e->disk_bytes && sum > most ? (double)most / (double)sum : 1;
+}
+
 void kv__report_measure(struct kv_node *n)
 {
 	uint64_t now = env_mono_ns(n->env), ms = (now - n->membership.measured_ns) / NS_PER_MS;
@@ -111,6 +130,7 @@ void kv__report_encode(struct kv_node *n, uint32_t level, bool with_account, str
 {
 	const struct kv_account *account = kv__space_look(n, NS_PER_MS);
 	uint64_t now = env_mono_ns(n->env);
+	double part = kv__stored_part(n);
 	struct kv_report r = {.level = level,
 			      .mark = n->dir.level < level ? n->dir.level : level,
 			      .node = n->cfg.id,
@@ -130,8 +150,10 @@ void kv__report_encode(struct kv_node *n, uint32_t level, bool with_account, str
 		r.account = *account;
 	snprintf(r.machine, sizeof(r.machine), "%s", n->cfg.machine ? n->cfg.machine : "");
 	r.groups = mem_must_alloc(sizeof(*r.groups) * (r.group_count + 1));
-	for (uint32_t i = 0; i < r.group_count; i++)
+	for (uint32_t i = 0; i < r.group_count; i++) {
 		fill_group(n->list[i], now, &r.groups[i]);
+		r.groups[i].bytes = (uint64_t)((double)r.groups[i].bytes * part);
+	}
 	kv__load_report(n, now, &r);
 	kv_report_encode(out, &r);
 	buf_must(out);

@@ -5,6 +5,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/node/membership/node_estimate.h"
 #include "kv/node/node_internal.h"
 #include "kv/node/transfer/transfer_internal.h"
 
@@ -60,10 +61,12 @@ static void answer_chunk(struct snapshot_source *s, const struct kv_caller *c)
 	struct kv_node *n = s->group->node;
 	/* The estimate lacks what is prepared, and the receiver will write that twice. */
 	uint64_t prepared = kv_replica_load(s->group->replica).prepared_bytes;
+	double part = n->roster.groups[s->group->id].move == KV_MOVE_COPYING ? kv__stored_part(n) : 1;
+	uint64_t bytes = (uint64_t)((double)kv__group_bytes(s->group) * part);
 	struct kv_snapshot_reply r = {.transfer = s->transfer,
 				      .chunk = s->chunk_number,
 				      .applied = s->applied,
-				      .bytes_total = kv__group_bytes(s->group) + 2 * prepared,
+				      .bytes_total = bytes + 2 * prepared,
 				      .data = buf_slice(&s->chunk)};
 	struct buf b = BUF_INIT;
 

@@ -223,6 +223,15 @@ test_a_killed_node_of_a_closed_store() {
 	picture killed
 }
 
+test_a_node_with_two_disks() {
+	inside addDisks
+	sees '/--data disk: 64.*--blocks disk: 4.*stalls for 9/.test(text("#node-1"))'
+	js 'one("#node-1").click()'
+	sees 'all("dt").some(e => e.textContent === "--blocks disk")'
+	looks_right two-disks
+	js 'one("#node-1").click()'
+}
+
 test_a_hundred_nodes() {
 	js 'one("#node-3").focus()'
 	inside enlarge

@@ -53,4 +53,16 @@
 		};
 		return [];
 	},
+
+	addDisks() {
+		const fetch = window.fetch;
+		const disk = (total_bytes, stall_seconds) => ({total_bytes, free_bytes: total_bytes / 2, stall_seconds});
+		window.fetch = async (...request) => {
+			const answer = await (await fetch(...request)).json();
+			if (answer.view)
+				answer.view.nodes[0].disks = {data: disk(2 ** 37, 0), blocks: disk(2 ** 43, 9)};
+			return Response.json(answer);
+		};
+		return [];
+	},
 })

@@ -312,7 +312,10 @@ static int open_chosen(const struct datadir *data, struct block_dir *b, uint64_t
 static bool lies_apart(const struct datadir *data, char real[PATH_MAX])
 {
 	char *link = datadir_path(data, BLOCK_DIR_LINK);
-	bool is_apart = realpath(link, real) && disk_id(real) != disk_id(data->path);
+	struct stat linked, own;
+	bool is_apart = stat(link, &linked) == 0 && fstat(data->fd, &own) == 0 &&
+			linked.st_dev != own.st_dev && realpath(link, real) &&
+			disk_id(real) != disk_id(data->path);
 
 	mem_free(link);
 	return is_apart;

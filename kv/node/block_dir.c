@@ -349,7 +349,8 @@ static int follow_link(const struct datadir *data, const char *old, struct block
 	return err;
 }
 
-/* The operator may have mounted or linked another disk there. Its directory can have any name. */
+/* The operator may have mounted or linked another disk there. Its directory can have any name.
+ * No service would wait for that disk, so a node that has never had a store must use --blocks. */
 static int adopt(const struct datadir *data, struct block_dir *b, struct msg *m)
 {
 	char real[PATH_MAX];
@@ -357,6 +358,12 @@ static int adopt(const struct datadir *data, struct block_dir *b, struct msg *m)
 
 	if (!lies_apart(data, real))
 		return 0;
+	if (!has_entry(data, "cluster") && !has_entry(data, "cluster" DATADIR_COPY) &&
+	    !has_entry(data, STARTS) && !has_entry(data, DATADIR_REPLACED))
+		return msg_set(m, ERR_INVAL,
+			       "%s/" BLOCK_DIR_LINK " lies on another disk: remove that mount or "
+			       "link, and name the disk with --blocks",
+			       data->path);
 	b->path = mem_must_strdup(real);
 	log_info("%s lies on another disk, which counts as that of --blocks", real);
 	err = lock(b, m);

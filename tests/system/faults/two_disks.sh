@@ -74,6 +74,10 @@ test_bad_directories_are_refused() {
 	hard_disk "$T/hdd2" 100
 	refuses 1 'listen' --id 1 --blocks "$T/hdd2" --listen "unix:$T/no/such"
 	[ -z "$(find "$T"/hdd? "$T/data" -name 'paxfs-*' -o -name n1)" ]
+	serve 1 --id 1
+	node_kill 1
+	ln -s "$T/hdd2" "$T/data/n1/blocks"
+	refuses 1 'name the disk with --blocks'
 }
 test_both_disks_are_shown() {
 	NODE_OPTIONS=(--metrics 127.0.0.1:9401)

@@ -185,9 +185,10 @@ static bool find_ref(struct engine_group *g, struct engine_pos pos, struct cell_
 
 void engine__cell_replace(struct engine_group *g, struct slice key)
 {
+	struct engine_pos pos = {TABLE_BLOCK, key};
 	struct cell_ref ref;
 
-	if (find_ref(g, (struct engine_pos){TABLE_BLOCK, key}, &ref))
+	if (!engine__tally_knows_absent(g, pos) && find_ref(g, pos, &ref))
 		list_add(&g->cells.dropped, ref.cell);
 }
 

@@ -262,6 +262,14 @@ void engine_tally_absent(struct engine_group *g, enum engine_table t, struct sli
 		engine__tally_saw(g, pos, ERR_NOT_FOUND, (struct slice){0});
 }
 
+bool engine__tally_knows_absent(struct engine_group *g, struct engine_pos pos)
+{
+	uint64_t key = hash_bytes(pos.table, pos.key);
+	const struct tally_memo *m = g->tally.follows ? memo_at(&g->tally, key) : NULL;
+
+	return m && m->key == key && m->record == 0 && !engine_layer_find(g->batch, pos);
+}
+
 static int look_up(struct engine_group *g, struct engine_pos pos, struct tally_memo *out)
 {
 	int err = read_record(g, pos);

@@ -57,6 +57,8 @@ void engine__tally_load(struct engine_group *g);     /* does nothing the second 
 void engine__tally_replaced(struct engine_group *g); /* the group has another state now */
 /* A get of the committed state has returned @err and @value. */
 void engine__tally_saw(struct engine_group *g, struct engine_pos pos, int err, struct slice value);
+/* Within a batch, without a lookup. False: @pos may have a record. */
+bool engine__tally_knows_absent(struct engine_group *g, struct engine_pos pos);
 void engine__tally_update(struct engine_group *g); /* adds the record to the batch */
 void engine__tally_settle(struct engine_group *g); /* at the end of a batch */
 void engine__tally_release(struct engine_tallying *x);

@@ -258,7 +258,7 @@ test_limits_say_what_to_raise() {
 	refused "raise the mount option txn_max" begin held third
 	for i in $(seq 300); do : >"$V/n$i"; done
 	until_true 60 few_inodes
-	fails_with 'quota exceeded' sh -c "cd $V && seq 20000 | xargs touch"
+	fails_with 'quota exceeded' sh -c "cd $V && seq 3000 | xargs touch"
 	must list
 	[[ $records == *" open "*" doomed "* ]]
 	refused "more than 1 MiB" commit "$ID"

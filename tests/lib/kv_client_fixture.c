@@ -122,9 +122,11 @@ static struct kcf_call *record(struct kcf *k, const char *address, uint8_t type,
 		buf_add_slice(&all, parts[i]);
 	if (type == KV_EXEC || type == KV_READ || type == KV_READ_STALE || type == KV_ADMIN ||
 	    watches(type)) {
+		uint64_t max_stale;
+
 		CHECK_OK(kv_group_request_decode(buf_slice(&all), &q));
 		if (type == KV_READ_STALE)
-			CHECK_OK(kv_stale_read_decode(q.body, &(uint64_t){0}, &q.body));
+			CHECK_OK(kv_stale_read_decode(q.body, &max_stale, &q.body));
 		c->group = q.group;
 		CHECK_OK(buf_set(&c->body, q.body));
 	}

@@ -204,6 +204,7 @@ static int exec(struct txn_executor *x, const struct txn_mini *m, struct txn_res
 	int err;
 
 	note_holders(container_of(e, struct fsim_mount, executor), m);
+	fsim__note_spread_files(m);
 	if (m->claimant && m->mut_count)
 		return ysim_exec_batch(container_of(e, struct fsim_mount, executor), m, r);
 	if (fsim_cfg.views && !w && m->mut_count && sim_chance(200000)) /* batches overtake it */

@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "fs/fs_internal.h"
 #include "tests/check/linear.h"
 #include "tests/sim/workloads/sim_fsync.h"
 
@@ -50,6 +51,42 @@ void fsim__files_init(void)
 	history_init(&history);
 	for (uint32_t i = 0; i < FSIM_LOGS; i++)
 		logs[i].records = mem_must_alloc(RECORDS_MAX * sizeof(struct record));
+}
+
+static struct spread_file {
+	uint64_t dir, ino;
+	const struct spread_file *next;
+} *spread_files;
+
+void fsim__note_spread_files(const struct txn_mini *m)
+{
+	for (uint32_t i = 0; i < m->mut_count; i++) {
+		struct spread_file f = {.next = spread_files};
+		struct fs_key_parts p;
+		struct fs_dentry d;
+
+		if (m->muts[i].kind != TXN_PUT || !fs__key_parse(m->muts[i].key, &p) ||
+		    p.kind != FS_KIND_DENTRY || fs__dentry_decode(m->muts[i].value, &d) != 0)
+			continue;
+		f.dir = p.number;
+		f.ino = d.ino;
+		if (d.type == FS_T_FILE && fs__place(f.ino) != fs__place(f.dir))
+			spread_files = mem_must_dup(&f, sizeof(f));
+	}
+}
+
+bool fsim__lies_apart(uint64_t ino)
+{
+	for (unsigned n = NAME_REG; n <= NAME_LOG; n++) {
+		uint64_t dir = fsim__now(OBJ_NAME, FS_ROOT_INO, n)->value;
+
+		if (dir && ino >> 48 == dir >> 48)
+			return true;
+		for (const struct spread_file *f = spread_files; f; f = f->next)
+			if (f->dir == dir && f->ino == ino)
+				return true;
+	}
+	return false;
 }
 
 /* ---- registers ---- */

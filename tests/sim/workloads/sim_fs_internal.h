@@ -269,6 +269,8 @@ struct slice fsim__list_with(struct slice list, uint32_t mode); /* as chmod make
 
 /* ---- sim_fs_files.c ---- */
 void fsim__files_init(void);
+void fsim__note_spread_files(const struct txn_mini *m);
+bool fsim__lies_apart(uint64_t ino); /* a register's file, or a log: the model does not know them */
 int fsim__files_make(struct fsim_worker *w);
 void fsim__files_call(struct fsim_worker *w);
 void fsim__files_get(struct fsim_worker *w); /* of some register */

@@ -750,24 +750,12 @@ static void compare(const struct fsim_inode *i)
 		differs(i->ino, "entry", s->entries[n], fsim__now(OBJ_NAME, i->ino, n)->value);
 }
 
-/* A register's file, or a log: the model does not know them, and they lie where their directory does. */
-static bool lies_apart(uint64_t ino)
-{
-	for (unsigned n = NAME_REG; n <= NAME_LOG; n++) {
-		uint64_t dir = fsim__now(OBJ_NAME, FS_ROOT_INO, n)->value;
-
-		if (dir && ino >> 48 == dir >> 48)
-			return true;
-	}
-	return false;
-}
-
 /* Something that fsck says a dead mount has left: had it no names, and is there such a mount? */
 static void judge_left(uint64_t ino)
 {
 	const struct fsim_inode *i = fsim__inode(ino);
 
-	if (!i && (lies_apart(ino) || ysim_temporary_may_remain(ino)))
+	if (!i && (fsim__lies_apart(ino) || ysim_temporary_may_remain(ino)))
 		return;
 	if (!i)
 		sim_violation("%llx waits to be removed, and is no inode", (unsigned long long)ino);

@@ -9,7 +9,7 @@
 
 #define SMALL_BLOCKS 32u  /* a file gets no extent for so many first blocks */
 #define NEAR_BLOCKS  128u /* parallel writes of one file may overtake each other so far */
-#define PACKED_SETS  32u  /* get no extents after two files have met */
+#define PACKED_SETS  32u  /* get no extents after two files have met, or after a drop */
 
 struct cell_origin cell_origin_of(struct slice key)
 {
@@ -129,6 +129,11 @@ bool cell__note_set(struct cell_store *s, const struct cell_source *from)
 		if (from->origins[i].data_id != s->set_data_id && (i > 0 || s->unwritten_sets > 0))
 			s->packed_sets = PACKED_SETS;
 		s->set_data_id = from->origins[i].data_id;
+	}
+	/* The files would grow for extents, and leave the cells of replaced data unused. */
+	if (from->origins != NULL && !s->is_late && s->cells[CELL_DROPPED] > 0) {
+		s->packed_sets = PACKED_SETS;
+		cell__end_extents(s);
 	}
 	return s->packed_sets == 0;
 }

@@ -18,7 +18,7 @@ faults_cleanup() {
 	unmount_quietly "$MNT2"
 	[ ! -f "$T/data/local.json" ] || "$PAXFS" local down --force --data "$T/data" >/dev/null 2>&1
 	unmount_quietly "$MNT"
-	! grep -q " $T/data tmpfs" /proc/mounts || umount "$T/data"
+	! grep -q " $T/data tmpfs" /proc/mounts || until_true 20 umount "$T/data" # an ending mount has its log there
 	cleanup
 }
 

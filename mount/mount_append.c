@@ -168,7 +168,8 @@ static void warn_of_split_append(const struct mount_pages *p)
 
 /* ---- storing ---- */
 
-/* No later write overtakes: a caller whose flag was found holds the kernel's lock of the inode. */
+/* No later write overtakes: a caller whose flag was found holds the kernel's lock of the inode,
+ * and parts that come at once have the whole file already. */
 static int widen(struct mount_pages *p, struct mount_transfer *t)
 {
 	if (t->range.to == MOUNT_WHOLE_FILE.to)

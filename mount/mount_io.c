@@ -152,6 +152,7 @@ struct write {
 	struct fs_write_how how;
 	pid_t thread;
 	bool buffered, overtaken;
+	bool has_o_direct;	    /* the kernel may send all parts of its call at once */
 	struct mount_transfer done; /* its range: where the bytes went */
 };
 
@@ -176,7 +177,7 @@ static int write_in_turn(struct write *w)
 
 	how.pending = &pending;
 	t.buffered = w->buffered;
-	if (how.append)
+	if (how.append || (w->has_o_direct && w->offset >= e->append_min))
 		t.range = MOUNT_WHOLE_FILE;
 	err = mount__transfer_begin(p, &t);
 	if (w->buffered) {
@@ -257,6 +258,7 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 			  .offset = (uint64_t)offset,
 			  .data = slice_of(bytes, size),
 			  .thread = mount__caller_pid(req),
+			  .has_o_direct = fi->flags & O_DIRECT,
 			  .how = {.append = fi->flags & O_APPEND,
 				  .through = fi->flags & (O_SYNC | O_DSYNC | O_DIRECT),
 				  .writer = mount__writer(&caller, req, fi)}};

@@ -56,6 +56,7 @@ test_other_writes_in_a_transaction() {
 	"$PAXFS" txn --mount "$MNT" -- "$PROG/appendplay" no_appends "$MNT" "$MNT"
 }
 test_vectors() { play vectors; }
+test_direct_parts_keep_their_order() { play direct_order; }
 test_large_writes() { play large; }
 test_a_busy_mount_lets_others_in() { play fairness; }
 test_a_loop_of_short_calls_lets_others_in() { play short_calls; }

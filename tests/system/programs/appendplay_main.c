@@ -330,6 +330,26 @@ static void aio_then_flag(void)
 	}
 }
 
+/* O_DIRECT on a cached file: the kernel sends all parts of one call at once. */
+static void direct_order(void)
+{
+	long sector = PAGE / 8, size = BUFFERS * sector;
+	struct iovec vector[BUFFERS];
+
+	for (int i = 0; i < BUFFERS; i++)
+		vector[i] = (struct iovec){memset(memory[0] + i * sector, i / 3, (size_t)sector),
+					   (size_t)sector};
+	for (int i = 0; i < 3 * ROUNDS; i++) {
+		int fd = open_log(0, O_RDWR);
+
+		MUST(fcntl(fd, F_SETFL, O_DIRECT) == 0);
+		MUST(pwritev2(fd, vector, BUFFERS, 0, RWF_APPEND) == size);
+		MUST(pread(fd, memory[1], MIB, 0) == size);
+		MUST(memcmp(memory[0], memory[1], (size_t)size) == 0);
+		MUST(close(fd) == 0 && unlinkat(dirs[0], "log", 0) == 0);
+	}
+}
+
 /* Checks nothing: the mount cannot see these calls, and has to warn. */
 static void aio_unseen(void)
 {
@@ -356,6 +376,7 @@ int main(int argc, char **argv)
 		     {"large", large},
 		     {"fairness", fairness},
 		     {"short_calls", short_calls},
+		     {"direct_order", direct_order},
 		     {"aio_order", aio_order},
 		     {"aio_exec", aio_exec},
 		     {"aio_then_flag", aio_then_flag},

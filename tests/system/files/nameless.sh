@@ -189,6 +189,7 @@ test_in_a_transaction() {
 
 available() { df -k --output="$1" "$2" | tail -n 1 | tr -d ' '; }
 is_full() { [ "$(available "$1" "$2")" = 0 ]; }
+counts_only_its_root() { [ "$(available avail "$1")" = 4092 ]; }
 test_df_shows_freed_space_at_once() {
 	local mode
 	for mode in "${MODES[@]}"; do
@@ -199,7 +200,8 @@ test_df_shows_freed_space_at_once() {
 		"$PAXFS" volume set "$D/v" --quota 4M
 		until_true 20 is_full avail "$D/v"
 		rm "$D"/v/*
-		is "$(available avail "$D/v")" 4092
+		[ "$(available avail "$D/v")" -ge 4092 ] # reaped files may be subtracted twice for a moment
+		until_true 20 counts_only_its_root "$D/v"
 	done
 }
 test_a_temporary_file_counts_for_its_volume() {

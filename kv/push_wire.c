@@ -8,6 +8,7 @@
 #define AT_FIRST      4u
 #define AT_ENDS	      12u
 #define PIECE_FIXED   (sizeof(uint32_t) + sizeof(uint64_t))
+#define PIECES_MAX    (2 * FRAME_SIZE_MAX / BLOCK_SIZE)
 #define MSGPACK_BIN16 0xc5u
 
 _Static_assert(BLOCK_SIZE > UINT8_MAX && BLOCK_SIZE <= UINT16_MAX, "a block is encoded as bin 16");
@@ -100,7 +101,7 @@ int kv_pieces_size(struct slice pieces, size_t size_max, size_t *size)
 	struct kv_piece piece;
 	size_t sum = 0;
 
-	while (sum <= size_max && kv_piece_next(&pieces, &piece))
+	for (uint32_t i = 0; i < PIECES_MAX && kv_piece_next(&pieces, &piece); i++)
 		sum += piece.bytes.len + (piece.id ? BLOCK_SIZE : 0);
 	if (pieces.len > 0 || sum == 0 || sum > size_max)
 		return ERR_PROTO;

@@ -1,5 +1,7 @@
 #include "kv/access/door.h"
 
+#include "kv/push_wire.h"
+
 /* ---- frames ---- */
 
 static enum kv_role role_for(uint8_t type)
@@ -28,6 +30,9 @@ static enum kv_role role_for(uint8_t type)
 	case KV_LEASED:
 	case KV_ADMIN:
 		return KV_ROLE_READER;
+	case KV_PUSH:
+	case KV_PACKED:
+		return KV_ROLE_MOUNT;
 	case KV_OBSERVE:
 	case KV_INIT:
 	case KV_HAND_OVER:

@@ -131,6 +131,7 @@ struct kv_node {
 
 	struct node_apply apply;
 	struct node_cells cells;
+	struct kv_chain *chain; /* NULL once it is closed */
 	struct node_clock clock;
 	struct node_flush flush;
 	struct space_ledger space;

@@ -6,6 +6,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/node/status/node_calls.h"
+#include "kv/node/node_chain.h"
 #include "kv/node/node_internal.h"
 #include "net/send_window.h"
 
@@ -159,6 +160,7 @@ static void peer_close(void *ctx, struct net_conn *c, int err)
 	struct node_peer *p = ctx;
 
 	(void)c;
+	kv_chain_link_lost(p->node->chain, p->id);
 	if (!p->up || net_peer_conn(p->net)) /* the next connection may have opened first */
 		return;
 	p->up = false;
@@ -303,6 +305,7 @@ int kv__peers_connect(struct kv_node *n)
 	for (uint32_t i = 0; n->roster.level == 1 && i < n->peers.count; i++)
 		if (!n->peers.list[i]->net)
 			return ERR_INVAL;
+	kv_chain_set_node(n->chain, n->cfg.id);
 	n->connected = true;
 	if (kv__is_marked(n))
 		kv__tend_soon(n);

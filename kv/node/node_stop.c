@@ -4,6 +4,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/node/status/node_calls.h"
+#include "kv/node/node_chain.h"
 #include "kv/node/node_file_check.h"
 #include "kv/node/node_internal.h"
 #include "wal/wal_device.h"
@@ -91,6 +92,8 @@ static void close_all(struct kv_node *n)
 	engine_close(n->engine);
 	kv__cells_close(n);
 	net_listener_free(n->listener);
+	kv_chain_free(n->chain);
+	n->chain = NULL;
 	loop_off_turn(n->loop, &n->turn);
 	kv_steward_free(n->membership.steward);
 	kv__roster_free(n);

@@ -3,6 +3,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/node/node_chain.h"
 #include "kv/node/node_internal.h"
 #include "net/address.h"
 #include "net/send_window.h"
@@ -56,8 +57,9 @@ static int on_report(struct kv_node *n, uint32_t from, struct slice body)
 static bool puts_off_hand_over(const struct kv_node *n, const struct kv_order *o)
 {
 	const struct kv_roster_node *self = kv_roster_node(&n->roster, n->cfg.id);
+	bool has_backlog = net_has_backlog(n->loop) || kv_chain_stats(n->chain).has_backlog;
 
-	return net_has_backlog(n->loop) && self && self->state == KV_NODE_ACTIVE &&
+	return has_backlog && self && self->state == KV_NODE_ACTIVE &&
 	       o->group < n->roster.group_count && n->roster.groups[o->group].leader != o->leader;
 }
 

@@ -1,0 +1,126 @@
+/* One writer's share of its link, with the chain and without it. The fault begins after two writes.
+ */
+#include <stdio.h>
+
+#include "base/u64.h"
+#include "tests/lib/chain_world.h"
+#include "tests/lib/check.h"
+
+#define WRITES	   8u
+#define BLOCKS	   32u
+#define WRITE_SIZE ((uint64_t)BLOCKS * BLOCK_SIZE)
+#define WRITE_NS   (WRITE_SIZE * 8 * NS_PER_US / CW_MBIT)
+#define FAR_NS	   (40 * NS_PER_MS)
+#define NOTICE_NS  (25 * NS_PER_MS) /* that the first write after a fault may lose */
+
+enum mode { INLINE, SPLIT, PUSHED, MODES };
+
+struct row {
+	const char *name;
+	uint32_t members;
+	uint64_t percent;	     /* of the link, that pushes reach at least */
+	uint32_t dead, frozen, slow; /* hosts; or 0 */
+	uint32_t far, apart;	     /* sets of hosts */
+};
+
+struct result {
+	uint64_t percent, longest_ns;
+};
+
+static void strike(const struct row *row)
+{
+	if (row->dead)
+		cw_kill(row->dead);
+	if (row->frozen)
+		cw.hosts[row->frozen].frozen_ns = cw.now_ns;
+	if (row->slow)
+		cw.hosts[row->slow].mbit = CW_MBIT / 10;
+	for (uint32_t from = 0; from < CW_HOSTS; from++)
+		for (uint32_t to = 0; to < CW_HOSTS; to++)
+			cw.hosts[from].to[to].is_cut |= row->apart >> from & row->apart >> to & 1;
+}
+
+static struct result measure(const struct row *row, enum mode mode)
+{
+	struct result r = {0};
+	uint64_t start_ns;
+
+	cw_start(row->members);
+	cw.is_local = mode == INLINE;
+	for (uint32_t id = 0; id < CW_HOSTS; id++)
+		cw.hosts[id].delay_ns = row->far >> id & 1 ? FAR_NS : 0;
+	for (unsigned i = 0; i < 2; i++)
+		(void)cw_write(BLOCKS, mode == PUSHED);
+	cw_run(WRITE_NS);
+	strike(row);
+	start_ns = cw.now_ns;
+	for (unsigned i = 0; i < WRITES; i++)
+		r.longest_ns = u64_max(r.longest_ns, cw_write(BLOCKS, mode == PUSHED));
+	r.percent = 100 * WRITES * WRITE_NS / (cw.now_ns - start_ns);
+	cw_end();
+	return r;
+}
+
+static void no_follower_slows_writes_down(void)
+{
+	static const struct row rows[] = {
+		{"healthy", 3, .percent = 93},
+		{"relay dead", 3, 93, .dead = 2},
+		{"relay frozen", 3, 80, .frozen = 2},
+		{"last frozen", 3, 93, .frozen = 3},
+		{"relay slow", 3, 75, .slow = 2},
+		{"last slow", 3, 93, .slow = 3},
+		{"one far", 3, 93, .far = 0x04},
+		{"both far", 3, 48, .far = 0x0c},
+		{"both far, relay frozen", 3, 40, .frozen = 2, .far = 0x0c},
+		{"one far, the other frozen", 3, 40, .frozen = 3, .far = 0x04},
+		{"no link between followers", 3, 90, .apart = 0x0c},
+		{"healthy", 5, .percent = 90},
+		{"second frozen", 5, 60, .frozen = 3},
+		{"second slow", 5, 60, .slow = 3},
+		{"three far", 5, 30, .far = 0x1c},
+		{"no link within the front", 5, 90, .apart = 0x0c},
+		{"no link between followers", 5, 20, .apart = 0x3c},
+	};
+	bool all_hold = true;
+
+	for (const struct row *row = rows; row < rows + sizeof(rows) / sizeof(rows[0]); row++) {
+		uint64_t notice_ns = NOTICE_NS + (row->far ? 2 * FAR_NS : 0);
+		struct result r[MODES];
+		bool holds;
+
+		for (enum mode mode = 0; mode < MODES; mode++)
+			r[mode] = measure(row, mode);
+		holds = r[PUSHED].percent >= u64_max(row->percent, r[INLINE].percent) &&
+			r[PUSHED].longest_ns <= r[INLINE].longest_ns + notice_ns;
+		printf("%u members, %-26s", row->members, row->name);
+		for (enum mode mode = 0; mode < MODES; mode++)
+			printf("  %2u%% %4u ms", (unsigned)r[mode].percent,
+			       (unsigned)(r[mode].longest_ns / NS_PER_MS));
+		puts(holds ? "" : "  too slow");
+		all_hold &= holds;
+	}
+	CHECK_TRUE(all_hold);
+}
+
+static void each_node_sends_the_data_once(void)
+{
+	for (enum mode mode = SPLIT; mode <= PUSHED; mode++) {
+		cw_start(3);
+		for (unsigned i = 0; i < 2 * WRITES; i++)
+			(void)cw_write(BLOCKS, mode == PUSHED);
+		cw_run(WRITE_NS);
+		for (uint32_t id = 1; id <= cw.members; id++) {
+			CHECK_INT_EQ(cw.hosts[id].got, 2 * WRITES);
+			CHECK_TRUE(cw.hosts[id].bytes_out < 2 * WRITES * WRITE_SIZE * 115 / 100);
+		}
+		CHECK_TRUE(mode == SPLIT || cw.hosts[3].frames_out < 2 * WRITES * BLOCKS / 4);
+		cw_end();
+	}
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST(no_follower_slows_writes_down),
+	CHECK_TEST(each_node_sends_the_data_once),
+};
+CHECK_MAIN(tests)

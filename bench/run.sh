@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access tls fs shared claims far large day backup failover snapshots moves shard idle disks size (default: all but size, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access tls fs shared claims far large wired day backup failover snapshots moves shard idle disks size (default: all but size, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -20,6 +20,7 @@ usage() {
 		claims    cache=fsync removes a default mount's tree; a default mount waits for its claims
 		far       tar -x on a mount that is far from its nodes, with and without cache=fsync
 		large     large files: speed against the disk and MooseFS, CPU time, bytes written and read
+		wired     hosts with links of their own: share of the link, waits and CPU time, beside MooseFS and GlusterFS
 		day       npm ci and dpkg -x, beside the other PEERS
 		backup    paxfs backup and restore, beside tar over a mount
 		failover  what a writer sees while a leader is killed, then frozen
@@ -39,14 +40,16 @@ usage() {
 		CLIENTS      "1 32 256"; VALUE_SIZE: bytes (256); KEYS: how many (10000)
 		PEERS        "ext4 paxfs": any of bench/peers, which may install packages
 		FSBENCH_DIR  a directory whose folder peers/ has further peers
-		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared, access, tls, moves and disks compare with
-		REPS         rounds of paxos, cost, tls, fs, shared, claims, far, large, day, snapshots and disks (1); SCALE: of counts and sizes (1)
+		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared, access, tls, wired, moves and disks compare with
+		REPS         rounds of paxos, cost, tls, fs, shared, claims, far, large, wired, day, snapshots and disks (1); SCALE: of counts and sizes (1)
 		RUN_LIMIT    seconds after which a round of fs on one peer fails (900); more in bench/fsbench.sh
 		ACCESS_ROUNDS  rounds of access (9); ACCESS_SECONDS: length of each measurement (0.5)
 		TLS_MIB      size of the file of tls (512)
 		SHARED_STATS stats for each create ("1 4 32")
 		CLAIM_WAITS  waits for a claim in each round (100); FAR_MS: the round trip of far (10)
 		LARGE_MIB    size of the file of large (1024); LARGE_PARTS: "default cached four read far"
+		WIRED_PARTS  "$WIRED_PARTS"; more settings in bench/README.md
+		WIRED_PEERS  "$WIRED_PEERS"; WIRED_MBIT: of each link (100)
 		DAY_CACHE    where day keeps the packages that it downloads (BUILD/bench-cache)
 		DAY_PARTS    what day measures ("npm dpkg")
 		BACKUP_FILES small files that backup makes (20000)
@@ -313,6 +316,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/claims.sh"
 # shellcheck source=bench/large.sh
 . "$here/large.sh"
+# shellcheck source=bench/wired.sh
+. "$here/wired.sh"
 # shellcheck source=bench/day.sh
 . "$here/day.sh"
 # shellcheck source=bench/backup.sh
@@ -339,11 +344,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost access tls fs shared claims far large day backup failover snapshots moves shard idle disks)
+	sections=(kv txn paxos cost access tls fs shared claims far large wired day backup failover snapshots moves shard idle disks)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | tls | fs | shared | claims | far | large | day | backup | failover | snapshots | moves | shard | idle | disks | size) ;;
+	kv | txn | paxos | cost | access | tls | fs | shared | claims | far | large | wired | day | backup | failover | snapshots | moves | shard | idle | disks | size) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -376,6 +381,7 @@ for s in "${sections[@]}"; do
 	claims) section_claims ;;
 	far) section_far ;;
 	large) section_large ;;
+	wired) section_wired ;;
 	day) section_day ;;
 	backup) section_backup ;;
 	failover) section_failover ;;

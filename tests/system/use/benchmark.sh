@@ -69,6 +69,12 @@ test_disks_models_a_hard_disk() {
 	if DISKS_PARTS=nothing bench disks; then false; fi
 	left_nothing
 }
+test_wired_stays_below_the_rate_of_its_links() {
+	WIRED_PEERS=paxfs WIRED_PARTS="copy tls" WIRED_MBIT=40 WIRED_MIB=4 WIRED_FAST_MIB=4 OTHER_PAXFS=$PAXFS bench wired
+	grep -E '^\| gigabit_tls_busiest_thread, s/GiB \| [0-9.]+ \| [0-9.]+ \(' "$T/out/wired.md"
+	[ "$(awk '$3 == "of_link" && $2 > 0 && $2 < 1' "$T/out/wired.txt" | wc -l)" = 10 ]
+	left_nothing
+}
 test_a_failed_round_fails_the_run() {
 	if PEERS=ext4 PARTS=io FILEMB=many bench fs 2>"$T/err"; then false; fi
 	grep 'ext4, round 1: .*' "$T/err"

@@ -7,6 +7,7 @@
 #include "base/env.h"
 #include "base/fiber.h"
 
+struct kv_push_plan;
 struct kv_trust;
 struct loop;
 struct net_guard;
@@ -18,6 +19,7 @@ struct kv_request { /* all borrowed */
 	const struct slice *parts;
 	unsigned part_count;
 	bool urgent; /* on a congested link, it takes a connection without large requests */
+	const struct kv_push_plan *push; /* NULL: its blocks travel inside it */
 };
 
 struct kv_transport {
@@ -30,7 +32,8 @@ struct kv_transport {
 		    struct buf *reply);
 
 	/* The same, with a timeout that allows for a slow link (net/net.h). A transport without links
-	 * leaves both NULL. */
+	 * leaves both NULL. Once it has pushed a request, it also takes a KV_PUSH without @w and @reply.
+	 * That only sends `push->ahead` (kv/client/pusher.h), and never blocks. */
 	int (*call_waiting)(struct kv_transport *t, const char *address, const struct kv_request *q,
 			    struct net_wait *w, struct buf *reply);
 	bool (*is_congested)(struct kv_transport *t);

@@ -142,7 +142,7 @@ static int call_send(struct call *c)
 	c->sent = true;
 	HASH_ADD(hh, p->sent, id, sizeof(c->id), c);
 	c->sent_ns = env_mono_ns(peer_env(p));
-	c->from = from;
+	c->from = from - u64_min(from, c->wait->pushed_bytes);
 	c->to = net_conn_sent(p->conn);
 	p->sent_bytes += c->to - c->from;
 	if (p->sent_bytes >= LOOK_BYTES && !p->look.armed) {

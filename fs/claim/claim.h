@@ -74,6 +74,7 @@ struct claim_batch {
 	uint64_t number, due_ns;
 	uint32_t changes; /* by programs */
 	TAILQ_ENTRY(claim_batch) link;
+	struct kv_ahead *ahead; /* owned, once it is cut; may be NULL */
 };
 
 struct claim_queue {

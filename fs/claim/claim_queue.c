@@ -4,6 +4,7 @@
 #include "fs/claim/claim.h"
 #include "fs/handover/handover_internal.h"
 #include "fs/quota.h"
+#include "kv/ahead.h"
 
 #define LOSSES_NAMED 200u
 #define WHOLE	     UINT32_MAX /* as `changed_to`: no patch can make the value */
@@ -113,6 +114,8 @@ static void cut(struct fs_claims *c)
 		if (e->version == 0 && txn_overlay_covers(c->overlay, e->key))
 			txn_overlay_remove(c->overlay, e);
 	}
+	if (!TAILQ_EMPTY(&q->cut))
+		q->open->ahead = kv_ahead_new(c->fs->b.client, &q->open->m);
 	TAILQ_INSERT_TAIL(&q->cut, q->open, link);
 	q->open = NULL;
 }
@@ -241,6 +244,7 @@ void claim__written(struct fs_claims *c, const struct txn_mini *m, uint64_t stam
 
 static void batch_free(struct claim_batch *b)
 {
+	kv_ahead_free(b->ahead);
 	txn_mini_release(&b->m);
 	mem_free(b);
 }

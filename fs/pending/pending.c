@@ -3,6 +3,7 @@
 
 #include "base/u64.h"
 #include "fs/rights/rights.h"
+#include "kv/ahead.h"
 
 #define SET_IDS (S_ISUID | S_ISGID)
 
@@ -191,6 +192,8 @@ static void add_extent(struct fs *fs, struct fs_batch *b, uint64_t offset, struc
 static void add_write(struct fs *fs, struct fs_batch *b, uint64_t offset, struct slice data,
 		      const struct fs_writer *w)
 {
+	kv_ahead_free(b->ahead); /* the node may have the old bytes */
+	b->ahead = NULL;
 	if (!overwrite(b, offset, data))
 		add_extent(fs, b, offset, data);
 	b->unprivileged = w != NULL;

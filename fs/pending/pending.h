@@ -35,6 +35,8 @@ struct fs_batch { /* what one transaction will carry */
 	struct fs_attr attr; /* their values, and ctime */
 	uint32_t owner;	     /* before the first change of permissions */
 	bool needs_owner;    /* somebody but root made such a change */
+
+	struct kv_ahead *ahead; /* owned; it borrows `data`. May be NULL */
 };
 
 struct fs_pending { /* of an inode; keeps its node open */

@@ -5,6 +5,7 @@
 #include "fs/handover/handover_internal.h"
 #include "fs/pending/pending.h"
 #include "fs/quota.h"
+#include "kv/ahead.h"
 
 #define NO_FIBER_NS (10 * NS_PER_MS) /* without memory for a fiber: the next try */
 
@@ -201,6 +202,7 @@ static void end_first(struct fs_pending *p, int failure)
 	TAILQ_REMOVE(&fs->pending.batches, b, link);
 	env_timer_cancel(fs->b.env, &b->timer);
 	fs->stats.pending_bytes -= b->data.len;
+	kv_ahead_free(b->ahead);
 	buf_release(&b->data);
 	mem_free(b);
 }
@@ -302,10 +304,22 @@ static void flusher_main(struct fs *fs, struct fs_task *t)
 	fs__node_put(fs, n);
 }
 
+static void announce(struct fs *fs, struct fs_batch *b)
+{
+	struct flush x = {.batch = b, .change.known = b->node->seen};
+
+	fs__op_begin(&x.op, fs);
+	add_blocks(&x);
+	b->ahead = kv_ahead_new(fs->b.client, &x.op.m);
+	fs__op_end(&x.op);
+}
+
 void fs__batch_due(struct fs_batch *b)
 {
 	struct fs_pending *p = b->node->pending;
 
+	if (b == p->second && !b->due && b->data.len >= BLOCK_SIZE)
+		announce(p->fs, b);
 	b->due = p->first->due = true;
 	p->flushing = p->flushing || fs__background(p->fs, flusher_main, b->node->ino) == 0;
 	if (!p->flushing)

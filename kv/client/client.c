@@ -69,6 +69,7 @@ int kv_client_open(const struct kv_client_config *cfg, struct kv_client **out, s
 	c->executor.exec_locked = kv__exec_locked;
 	c->executor.unlock = kv__unlock;
 	TAILQ_INIT(&c->inflight);
+	TAILQ_INIT(&c->aheads);
 	known_init(&c->known);
 	kv__set_endpoints(c, cfg->endpoints);
 	if (c->endpoints_given == 0) {
@@ -106,6 +107,7 @@ void kv_client_close(struct kv_client *c)
 	await_background(c);
 	kv__session_close(c);
 	kv__bury_release(c);
+	kv__ahead_release(c);
 	client_free(c);
 }
 

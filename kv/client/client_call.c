@@ -6,6 +6,7 @@
 #include "base/trace.h"
 #include "base/u64.h"
 #include "kv/client/client_internal.h"
+#include "kv/client/pusher.h"
 #include "net/net.h"
 #include "txn/machine/tsm.h"
 
@@ -96,6 +97,8 @@ struct attempt {
 	struct slice leased, rest[2]; /* as in struct kv_call */
 	bool sent_leased, late;
 	bool urgent, was_lost, is_read;
+	bool pushes;
+	struct kv_blocks *ahead; /* only for the first attempt */
 	size_t bytes;	  /* of the request and its expected reply */
 	uint64_t lost_ns; /* an overdue request counts as lost after so long; 0: at once */
 	struct net_wait wait;
@@ -215,6 +218,7 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 		a->c->leader[a->group] = 0;
 		break;
 	case ERR_BUSY:
+		a->pushes = false; /* the node may have lost a block, and could lose it again */
 		trace_move(&a->span, place_of(a, TRACE_QUEUE));
 		a->c->stats.retries++;
 		break;
@@ -284,6 +288,7 @@ static int call_node(struct attempt *a, uint8_t type, struct slice request, stru
 	struct slice parts[] = {{0}, request, a->rest[0], a->rest[1]};
 	size_t len = request.len + a->rest[0].len + a->rest[1].len;
 	struct kv_request q = {.type = type, .parts = parts, .part_count = 4, .urgent = a->urgent};
+	const struct kv_push_plan plan = {a->group, kv__frame_blocks(a->c), a->ahead};
 	int err;
 
 	if (!known)
@@ -297,9 +302,15 @@ static int call_node(struct attempt *a, uint8_t type, struct slice request, stru
 		buf_add_slice(&head, a->leased);
 	}
 	parts[0] = buf_slice(&head);
+	if (a->pushes) {
+		q.push = &plan;
+		a->ahead = NULL;
+		kv__ahead_soon(a->c);
+	}
 	a->c->stats.calls++;
 	err = buf_ok(&head) ? transmit(a, address, &q, reply) : ERR_NOMEM;
 	buf_release(&head);
+	a->c->has_pushed |= a->wait.pushed_bytes > 0;
 	if (!err) {
 		a->c->heard_ns[a->node % NODES_MAX] = env_mono_ns(env);
 		a->c->suspect_ns[a->node % NODES_MAX] = 0;
@@ -507,6 +518,14 @@ static int attempts(struct attempt *a, uint8_t type, struct slice request, struc
 	return err;
 }
 
+static bool is_worth_pushing(const struct kv_call *call)
+{
+	struct slice parts[] = {call->request, call->rest[0], call->rest[1]};
+
+	return call->type == KV_EXEC && parts[0].len + parts[1].len + parts[2].len >= KV_PUSH_BYTES_MIN &&
+	       (kv_next_block(&parts[0]) || kv_next_block(&parts[1]) || kv_next_block(&parts[2]));
+}
+
 int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_ns, bool *unknown,
 	     struct buf *reply, struct slice *body)
 {
@@ -518,6 +537,8 @@ int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_
 			    .deadline_ns = deadline_ns,
 			    .unknown = unknown,
 			    .is_read = call->type == KV_READ,
+			    .pushes = is_worth_pushing(call),
+			    .ahead = call->ahead,
 			    .leased = call->leased,
 			    .rest = {call->rest[0], call->rest[1]}};
 

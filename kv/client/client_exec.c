@@ -137,7 +137,7 @@ static int send_request(struct kv_write *w, struct tsm_request q, struct buf *re
 {
 	struct buf request = BUF_INIT, leased = BUF_INIT;
 	uint32_t group = w->parts[0].group;
-	struct kv_call call = {.group = group, .type = KV_EXEC};
+	struct kv_call call = {.group = group, .type = KV_EXEC, .ahead = kv__ahead_take(w->c, w->m)};
 	bool unknown = false;
 	size_t gap = 0;
 	int err, fate;
@@ -259,7 +259,7 @@ static int read_as_request(struct kv_write *w, struct txn_result *r)
 /* The home key's group logs the whole request, and each other group its own part again. So the
  * group with the most blocks should coordinate. The vote (Boyer and Moore, 1981) finds a place
  * that has more than half of them. */
-static struct slice home_of(const struct txn_mini *m)
+struct slice kv__home_of(const struct txn_mini *m)
 {
 	struct slice home = m->mut_count ? m->muts[0].key : (struct slice){0}, best = home;
 	uint32_t lead = 0;
@@ -282,7 +282,7 @@ static int try_once(struct kv_write *w, struct txn_result *r)
 	bool starved = false;
 	int err;
 
-	w->home = home_of(w->m);
+	w->home = kv__home_of(w->m);
 	err = kv__split(w->c, w->m, w->home, w->parts, &w->part_count);
 	if (err)
 		return err;

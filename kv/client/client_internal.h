@@ -64,6 +64,8 @@ struct kv_client {
 	uint64_t probe_ns[GROUPS_MAX];	 /* until then no overdue call asks who leads */
 	uint32_t hints[GROUPS_MAX];	 /* answers that have named a leader, suspect or not */
 	struct kv_window window;
+	TAILQ_HEAD(, kv_ahead) aheads; /* announced batches; only the first may be pushed */
+	struct env_timer ahead_timer;
 	uint64_t refused_ns; /* since when nodes refuse this client, and no call has worked; or 0 */
 	uint64_t full_until_ns; /* till then ERR_NOSPACE is final at once */
 	uint64_t freed_ns;	/* by then, the sums of volumes show its last delete */
@@ -104,6 +106,7 @@ struct kv_client {
 	void *session_ctx;
 	struct fiber_group background; /* fibers of this client that nobody waits for, but close */
 	struct kv_client_stats stats;
+	bool has_pushed; /* a request; until then, it ignores announcements */
 };
 
 /* The end of everything this call may wait for; UINT64_MAX: no end. */
@@ -124,6 +127,7 @@ struct kv_call {
 	struct slice rest[2]; /* of the request, for kv__call; may be empty */
 	size_t reply_bytes;   /* an estimate; 0: few */
 	bool urgent;	      /* see struct kv_request */
+	struct kv_blocks *ahead; /* from kv__ahead_take; may be NULL */
 };
 int kv__call(struct kv_client *c, const struct kv_call *call, uint64_t deadline_ns, bool *unknown,
 	     struct buf *reply, struct slice *body); /* as kv__call_group */
@@ -192,6 +196,15 @@ bool kv__worth_another_try(int status);
 /* After ERR_WRONG_SHARD under the layout @version. */
 int kv__map_was_stale(struct kv_client *c, uint64_t version, uint64_t *backoff_ns,
 		      uint64_t deadline_ns);
+
+struct slice kv__home_of(const struct txn_mini *m); /* the key whose group coordinates @m */
+
+/* ---- client_ahead.c: none of these blocks ---- */
+uint32_t kv__frame_blocks(const struct kv_client *c); /* for a push at the present throughput */
+void kv__ahead_soon(struct kv_client *c); /* pushes the first announced batch, if there is space */
+/* The announced blocks of @m, only once; or NULL. Borrowed while @m runs. */
+struct kv_blocks *kv__ahead_take(struct kv_client *c, const struct txn_mini *m);
+void kv__ahead_release(struct kv_client *c);
 
 /* ---- client_read.c ---- */
 size_t kv__reply_bytes(const struct kv_client *c, const struct txn_mini *m, uint32_t group);

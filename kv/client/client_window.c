@@ -21,12 +21,22 @@ static void fade(struct kv_window *w, uint64_t now_ns)
 	w->done_ns += ms * NS_PER_MS;
 }
 
+static bool fits(const struct kv_window *w, size_t bytes)
+{
+	return w->flying + w->ahead + bytes <= WINDOW_BYTES_MIN + w->done;
+}
+
+bool kv__window_has_spare(const struct kv_window *w, size_t bytes)
+{
+	return w->flying > 0 && STAILQ_EMPTY(&w->waiters) && fits(w, bytes);
+}
+
 /* Calls that wait for a lock or a majority leave the link idle, and must not hold up others. The
  * window then doubles, until the link shows that it is full. */
 static bool admits(struct kv_window *w, struct kv_transport *t, size_t bytes, uint64_t now_ns)
 {
 	fade(w, now_ns);
-	if (w->flying > 0 && w->flying + bytes > WINDOW_BYTES_MIN + w->done) {
+	if (w->flying > 0 && !fits(w, bytes)) {
 		if (now_ns - w->fitted_ns < STUCK_NS || kv__is_congested(t))
 			return false;
 		w->done = 2 * w->flying;

@@ -12,6 +12,7 @@ struct kv_window { /* zeroed: ready for use */
 	uint64_t flying;	/* bytes */
 	uint64_t done, done_ns; /* bytes of recent answered calls; they fade from that time on */
 	uint64_t fitted_ns;	/* when a call last found space */
+	uint64_t ahead;		/* bytes that were pushed for a call that has not begun */
 };
 
 static inline bool kv__is_congested(struct kv_transport *t)
@@ -23,5 +24,7 @@ static inline bool kv__is_congested(struct kv_transport *t)
 int kv__window_enter(struct kv_window *w, struct env *env, struct kv_transport *t, size_t bytes,
 		     uint64_t deadline_ns);
 void kv__window_leave(struct kv_window *w, struct env *env, size_t bytes, bool answered);
+/* Is a call in flight, none waiting, and space left for @bytes? */
+bool kv__window_has_spare(const struct kv_window *w, size_t bytes);
 
 #endif

@@ -6,11 +6,13 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "kv/client/pusher.h"
 #include "kv/client/trust.h"
 #include "kv/transport.h"
 #include "kv/wire.h"
 #include "net/address.h"
 #include "net/net.h"
+#include "net/round_trip.h"
 
 #define SHUN_NS (250 * NS_PER_MS) /* after a refusal by either side, calls fail without a connection */
 #define FULL_NS (2 * NS_PER_S) /* the same for a full node, which has many such callers */
@@ -23,6 +25,8 @@ struct transport_peer {
 	struct net_peer *peer; /* NULL until a call needs it */
 	bool has_secrets;
 	uint32_t generation; /* of the transport's guard, when the connection opened */
+	bool may_push;	     /* not on loopback, where pushes only cost CPU time */
+	struct kv_pusher pusher;
 	UT_hash_handle hh;
 
 	/* with a kv_trust */
@@ -84,6 +88,8 @@ static void on_open(void *ctx, struct net_conn *c)
 	if (p->transport->guard)
 		p->generation = p->transport->guard->generation;
 	p->opens++;
+	p->may_push = net_conn_round_trip_ns(c) != 0;
+	p->pusher = (struct kv_pusher){0};
 	p->greeted = false;
 	p->who = *net_conn_who(c);
 	p->who.groups = NULL;
@@ -91,7 +97,7 @@ static void on_open(void *ctx, struct net_conn *c)
 	present(p); /* an idle mount does not greet */
 }
 
-/* net_call takes all replies but that to KV_PRESENT. */
+/* net_call takes all replies but those to KV_PRESENT and to the pusher's question. */
 static void on_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
 {
 	struct transport_peer *p = ctx;
@@ -101,6 +107,8 @@ static void on_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
 	(void)c;
 	if (f->type == KV_PRESENT)
 		p->presents &= kv_envelope_decode(f->body, &e) == 0 && e.err != ERR_ACCESS;
+	else if (f->type == KV_IDENTITY)
+		kv__pusher_hear(&p->pusher, f->body);
 	else if (t->base.on_frame && (!t->trust || p->greeted))
 		t->base.on_frame(t->base.on_frame_ctx, f->type, f->body);
 }
@@ -322,15 +330,19 @@ static int greet_once(struct transport_peer *p, uint64_t deadline_ns, bool as_wi
 	return err == ERR_CLOSED ? ERR_UNREACHABLE : err;
 }
 
+static bool is_greeted(struct transport_peer *p)
+{
+	follow_trust(p);
+	return p->greeted && conn_of(p) && kv__trust_allows(p->transport->trust, p->approach, &p->who);
+}
+
 /* After 0 the connection is up, so the next call leaves on this very one. */
 static int greet(struct transport_peer *p, uint64_t deadline_ns, bool as_witness)
 {
 	int err;
 
 	do {
-		follow_trust(p);
-		if (p->greeted && conn_of(p) &&
-		    kv__trust_allows(p->transport->trust, p->approach, &p->who))
+		if (is_greeted(p))
 			return 0;
 		err = now_ns(p) < p->shun_ns ? p->shun_err : connect_peer(p);
 		if (!err)
@@ -372,16 +384,41 @@ static bool transport_net_is_congested(struct kv_transport *base)
 	return net_is_congested(net_of(base)->loop);
 }
 
+/* Blocks are file data, so they need the same trust as a call. */
+static int push_ahead(struct transport_peer *p, const struct kv_push_plan *plan)
+{
+	if (!p->pusher.is_welcome)
+		return ERR_UNSUPPORTED;
+	if (p->transport->trust ? !is_greeted(p) : connect_peer(p) != 0 || !conn_of(p))
+		return ERR_UNREACHABLE;
+	return kv__pusher_send(&p->pusher, conn_of(p), plan->ahead, plan->frame_blocks);
+}
+
+static int send_call(struct transport_peer *p, const struct kv_request *q, struct net_wait *w,
+		     struct buf *reply)
+{
+	if (p->may_push && conn_of(p)) {
+		if (!p->pusher.is_welcome)
+			kv__pusher_ask(&p->pusher, conn_of(p), q, now_ns(p));
+		else if (q->push)
+			return kv__pusher_call(&p->pusher, p->peer, q, w, reply);
+	}
+	return net_call_waiting(p->peer, q->type, q->parts, q->part_count, w, reply);
+}
+
 static int transport_net_call_waiting(struct kv_transport *base, const char *address,
 				      const struct kv_request *q, struct net_wait *w,
 				      struct buf *reply)
 {
 	bool passes = q->urgent && transport_net_is_congested(base);
 	struct transport_peer *p = lane_of(net_of(base), address, passes);
-	uint64_t deadline_ns = u64_min(w->until_ns, w->deadline_ns);
+	uint64_t deadline_ns;
 	uint8_t type = q->type;
 	int err;
 
+	if (type == KV_PUSH && q->push)
+		return push_ahead(p, q->push);
+	deadline_ns = u64_min(w->until_ns, w->deadline_ns);
 	if (q->urgent && !passes) /* if large requests hold it up, the next attempt passes them */
 		w->deadline_ns = deadline_ns;
 	if (passes && (!conn_of(p) || (p->transport->trust && !p->greeted)) &&
@@ -397,7 +434,7 @@ static int transport_net_call_waiting(struct kv_transport *base, const char *add
 			if (conn_of(p))
 				net_conn_carries_secrets(conn_of(p));
 		}
-		err = net_call_waiting(p->peer, type, q->parts, q->part_count, w, reply);
+		err = send_call(p, q, w, reply);
 		if (!err && p->transport->trust)
 			err = look_at_reply(p, type, buf_slice(reply));
 	} while (err == AGAIN);
@@ -408,7 +445,10 @@ static int transport_net_call(struct kv_transport *base, const char *address, ui
 			      const struct slice *parts, unsigned part_count, uint64_t deadline_ns,
 			      struct buf *reply)
 {
-	const struct kv_request q = {type, parts, part_count, type == KV_MAP || type == KV_REPORT};
+	const struct kv_request q = {.type = type,
+				     .parts = parts,
+				     .part_count = part_count,
+				     .urgent = type == KV_MAP || type == KV_REPORT};
 	struct net_wait w = {.until_ns = deadline_ns, .deadline_ns = deadline_ns};
 
 	return transport_net_call_waiting(base, address, &q, &w, reply);

@@ -51,7 +51,7 @@ moosefs_mount() {
 	until_true 60 moosefs_makes_three_copies "$1"
 }
 
-gluster_cli() { on 1 gluster --mode=script --glusterd-sock="$T/data/g1/socket" --log-file="$T/data/cli.log" "$@"; }
+gluster_cli() { on 1 gluster --mode=script --timeout=60 --glusterd-sock="$T/data/g1/socket" --log-file="$T/data/cli.log" "$@"; }
 gluster_up() {
 	local host home bricks=()
 	new_hosts
@@ -65,6 +65,7 @@ gluster_up() {
 			"option transport.socket.bind-address $NET.$host" 'option transport.socket.listen-port 24007' \
 			end-volume >"$home/volume"
 		start_on $host "g$host" glusterd -N -f "$home/volume" -l "$home.log" -p "$home/pid"
+		until_true 120 grep "Final graph" "$home.log"
 		until_true 60 gluster_cli peer probe "$NET.$host"
 		bricks+=("$NET.$host:$home/brick")
 	done

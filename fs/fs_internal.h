@@ -230,6 +230,7 @@ struct fs {
 	bool closing;
 	bool abandoned; /* closing was interrupted: nothing is asked of the store any more */
 	struct fs_stats stats;
+	struct fs_prefetch *prefetch; /* prefetch.c; NULL: none yet */
 };
 
 struct fs *fs__new(const struct fs_backend *b, const struct fs_options *o); /* without a request */

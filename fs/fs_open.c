@@ -221,6 +221,7 @@ static void fs_free(struct fs *fs)
 	mem_free(fs->counts);
 	mem_free(fs->gauges);
 	mem_free(fs->lease_ahead);
+	mem_free(fs->prefetch);
 	fs__spread_free(fs);
 	mem_free(fs->pending.losses);
 	mem_free(fs);

@@ -3,6 +3,7 @@
 #include "base/u64.h"
 #include "fs/hold/hold.h"
 #include "fs/pending/pending.h"
+#include "fs/data/prefetch.h"
 #include "fs/data/read_ahead.h"
 
 #define READ_SIZE_MAX  WRITE_SIZE_MAX
@@ -274,22 +275,6 @@ int fs_read_noatime(struct fs_file *f, uint64_t offset, size_t len, struct buf *
 	return err ? err : fs_file_lost_lock(f); /* it was read without the lock, perhaps */
 }
 
-int fs_read_pages(struct fs_file *f, uint64_t offset, size_t len, bool atime, struct fs_data *out)
-{
-	int err;
-
-	drop_pieces(out);
-	err = f->lock_lost ? ERR_LOCK_LOST : read_range(f, offset, len, out, &out->own);
-	add_piece(out, buf_slice(&out->own));
-	if (!err && f->lock_lost)
-		err = ERR_LOCK_LOST;
-	if (err == ERR_LOCK_LOST)
-		fs__file_leave_pages(f, offset, offset + len);
-	if (!err && atime && offset < FS_FILE_SIZE_MAX)
-		fs__atime_read(f->fs, f->node);
-	return err;
-}
-
 int fs_read(struct fs_file *f, uint64_t offset, size_t len, struct buf *out)
 {
 	int err = fs_read_noatime(f, offset, len, out);
@@ -386,5 +371,62 @@ int fs_read_cached(struct fs_file *f, uint64_t offset, size_t len, bool atime, s
 void fs_uncache(struct fs *fs, fs_ino ino)
 {
 	block_cache_drop(&fs->cache, ino);
+	fs__prefetch_forget(fs, ino);
 	hold__forgotten(fs, ino);
+}
+
+/* ---- reads for the kernel's pages ---- */
+
+/* Copies the range to @out if the cache has it in the file's present version, and then sets *hit. */
+static int read_prefetched(struct fs_file *f, uint64_t offset, size_t len, struct buf *out, bool *hit)
+{
+	struct fs_inode rec = f->node->seen;
+	struct fs_data cached = {0};
+	int err;
+
+	if (take_cached(f, &rec, offset, len, &cached) != ALL_CACHED)
+		return 0;
+	err = fs__inode_get(f->fs, f->node->ino, &rec);
+	if (err || take_cached(f, &rec, offset, len, &cached) != ALL_CACHED)
+		return err;
+	*hit = true;
+	buf_reset(out);
+	return fs_data_append(&cached, out);
+}
+
+static int read_pages(struct fs_file *f, uint64_t offset, size_t len, struct fs_data *out)
+{
+	const struct fs_inode *seen = &f->node->seen;
+	bool hit = false;
+	int err;
+
+	if (!f->fs->prefetch || !fs__is_small_file(seen) || offset >= seen->size || len > READ_SIZE_MAX)
+		return read_range(f, offset, len, out, &out->own);
+	err = readable(f);
+	if (!err)
+		err = fs__prefetch_await(f->fs, f->node->ino);
+	if (!err)
+		err = read_prefetched(f, offset, len, &out->own, &hit);
+	if (err)
+		return err;
+	if (offset + len >= seen->size)
+		block_cache_drop(&f->fs->cache, f->node->ino);
+	fs__prefetch_note_read(f, offset, len, hit);
+	return hit ? 0 : read_range(f, offset, len, out, &out->own);
+}
+
+int fs_read_pages(struct fs_file *f, uint64_t offset, size_t len, bool atime, struct fs_data *out)
+{
+	int err;
+
+	drop_pieces(out);
+	err = f->lock_lost ? ERR_LOCK_LOST : read_pages(f, offset, len, out);
+	add_piece(out, buf_slice(&out->own));
+	if (!err && f->lock_lost)
+		err = ERR_LOCK_LOST;
+	if (err == ERR_LOCK_LOST)
+		fs__file_leave_pages(f, offset, offset + len);
+	if (!err && atime && offset < FS_FILE_SIZE_MAX)
+		fs__atime_read(f->fs, f->node);
+	return err;
 }

@@ -1,4 +1,5 @@
 /* From a name to an inode. */
+#include "fs/data/prefetch.h"
 #include "fs/hold/hold.h"
 #include "fs/names/spread.h"
 #include "fs/pending/pending.h"
@@ -113,6 +114,7 @@ static int lookup_name(struct fs *fs, fs_ino parent, struct slice name, struct f
 	fs__op_end(&op);
 	if (err)
 		return err;
+	fs__prefetch_note_lookup(fs, &n, &rec);
 	fs__attr(fs, n.entry.ino, &rec, a);
 	return fs__pending_recheck(fs, flushes, a);
 }

@@ -23,7 +23,8 @@
 	X(LOG_ROT, "rot in the log of a running node")                                             \
 	X(LOCK_DEFERRALS, "deferred expiry for holders of locks")                                  \
 	X(LATE_CELLS, "extents, late cells")                                                       \
-	X(SPREAD, "files that lie away from their directories")
+	X(SPREAD, "files that lie away from their directories")                                    \
+	X(PREFETCH, "prefetching of small files")
 
 enum sim_generation {
 	SIM_GEN_NONE,

@@ -381,6 +381,10 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 	if (m->cache_fsync)
 		ysim_options(m, &b, &o);
 	hsim_options(m, &o);
+	if (sim_draws(SIM_GEN_PREFETCH)) { /* enough to prefetch, and too little to read ahead */
+		o.read_ahead_bytes = BLOCK_SIZE;
+		o.cache_bytes = 4 * BLOCK_SIZE;
+	}
 	err = fs_open(&b, &o, out, &msg);
 	if (err) {
 		kv_client_close(m->kv);

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_places.h"
 #include "tests/sim/workloads/sim_fs_internal.h"
 #include "tests/sim/workloads/sim_fs_locks.h"
@@ -19,6 +20,7 @@ static uint64_t inos[INOS]; /* seen lately, of any type */
 static uint64_t wander_dirs[FSIM_WANDER_DIRS];
 static uint64_t pair[2]; /* p and q */
 static uint64_t last_value;
+static uint64_t invited; /* the file that the next call writes; or 0 */
 
 static const char *const name_texts[] = {
 #define X(name, text) text,
@@ -463,6 +465,20 @@ static void write_file(struct fsim_worker *w, struct fsim_handle *h)
 	fsim__end(w, c, err);
 }
 
+static int read_some_way(struct fs_file *f, uint64_t offset, struct buf *out)
+{
+	struct fs_data d = {0};
+	int err;
+
+	if (!sim_draws(SIM_GEN_PREFETCH) || sim_chance(200000))
+		return fs_read(f, offset, FSIM_READ_MAX, out);
+	err = fs_read_pages(f, offset, FSIM_READ_MAX, true, &d);
+	if (!err)
+		err = fs_data_append(&d, out);
+	fs_data_release(&d);
+	return err;
+}
+
 static void read_file(struct fsim_worker *w, struct fsim_handle *h)
 {
 	struct buf b = BUF_INIT;
@@ -474,11 +490,51 @@ static void read_file(struct fsim_worker *w, struct fsim_handle *h)
 	c = fsim__call_with(w, h, CALL_READ);
 	c->offset = sim_chance(800000) ? 0 : sim_below(200);
 	fsim__run(w, c);
-	err = fs_read(h->file, c->offset, FSIM_READ_MAX, &b);
+	err = read_some_way(h->file, c->offset, &b);
 	if (!err)
 		keep(&c->out, &b);
 	buf_release(&b);
 	fsim__end(w, c, err);
+}
+
+/* Between a reader's open and its read, the next worker writes the file. */
+static void invite_writer(uint64_t ino)
+{
+	invited = ino;
+	(void)fiber_sleep(sim_below(300 * NS_PER_MS));
+}
+
+static void write_invited(struct fsim_worker *w)
+{
+	uint64_t ino = invited;
+
+	invited = 0;
+	write_file(w, fsim__open_file(w, ino, false));
+}
+
+/* Reads the files of one directory in turn, so that the mount prefetches them. */
+static void visit_siblings(struct fsim_worker *w)
+{
+	uint64_t dir = pair[0], first = sim_below(FSIM_TREE_NAMES);
+
+	fs_uncache(w->m->fs, dir);
+	for (unsigned i = 0; i < FSIM_TREE_NAMES && fsim__goes_on(w->m); i++) {
+		enum fsim_name name = (enum fsim_name)((first + i) % FSIM_TREE_NAMES);
+		uint64_t ino = look_up(w, dir, name);
+		bool is_empty = w->last->attr.size == 0;
+		struct fsim_handle *h = ino ? fsim__open_file(w, ino, false) : NULL;
+
+		if (!ino) {
+			make(w, CALL_MKNOD, dir, name);
+			continue;
+		}
+		if (is_empty)
+			write_file(w, h);
+		else if (i >= 2 && sim_chance(300000))
+			invite_writer(ino);
+		read_file(w, h);
+		fs_uncache(w->m->fs, ino);
+	}
 }
 
 /* ---- which call ---- */
@@ -576,12 +632,16 @@ void fsim__tree_call(struct fsim_worker *w)
 {
 	uint64_t n = sim_below(18);
 
-	if (n == 0)
+	if (invited)
+		write_invited(w);
+	else if (n == 0)
 		create(w);
 	else if (n == 1)
 		open_file(w);
 	else if (n < 4)
 		any_rename(w);
+	else if (n == 4 && sim_draws(SIM_GEN_PREFETCH) && sim_seed() % 7 < 3)
+		visit_siblings(w);
 	else
 		any_aimed_call(w);
 }

@@ -116,7 +116,7 @@ struct net_wait {
 	/* Asked before a sent call times out: returns how much longer it waits. Runs outside of
 	 * fibers, and must not use the peer. May be NULL. */
 	uint64_t (*overdue)(struct net_wait *w);
-	size_t pushed_bytes; /* of earlier frames on the connection, which count as part of the request */
+	size_t pushed_bytes; /* of earlier frames that count as part of the request */
 };
 /* As net_call. @w is borrowed for the call. */
 int net_call_waiting(struct net_peer *p, uint8_t type, const struct slice *parts, unsigned n,

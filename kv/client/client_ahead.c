@@ -72,10 +72,8 @@ struct kv_ahead *kv_ahead_new(struct kv_client *c, const struct txn_mini *m)
 	return a;
 }
 
-static void leave_list(struct kv_ahead *a)
+static void leave_list(struct kv_client *c, struct kv_ahead *a)
 {
-	struct kv_client *c = a->client;
-
 	if (a->blocks.conn)
 		c->window.ahead = 0;
 	TAILQ_REMOVE(&c->aheads, a, link);
@@ -95,7 +93,7 @@ struct kv_blocks *kv__ahead_take(struct kv_client *c, const struct txn_mini *m)
 	for (; a && blocks.count > 0; a = TAILQ_NEXT(a, link)) {
 		if (a->blocks.at[0] != blocks.at[0])
 			continue;
-		leave_list(a);
+		leave_list(c, a);
 		return &a->blocks;
 	}
 	return NULL;
@@ -104,12 +102,12 @@ struct kv_blocks *kv__ahead_take(struct kv_client *c, const struct txn_mini *m)
 void kv_ahead_free(struct kv_ahead *a)
 {
 	if (a && a->client)
-		leave_list(a);
+		leave_list(a->client, a);
 	mem_free(a);
 }
 
 void kv__ahead_release(struct kv_client *c)
 {
 	while (!TAILQ_EMPTY(&c->aheads))
-		leave_list(TAILQ_FIRST(&c->aheads));
+		leave_list(c, TAILQ_FIRST(&c->aheads));
 }

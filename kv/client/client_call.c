@@ -522,7 +522,8 @@ static bool is_worth_pushing(const struct kv_call *call)
 {
 	struct slice parts[] = {call->request, call->rest[0], call->rest[1]};
 
-	return call->type == KV_EXEC && parts[0].len + parts[1].len + parts[2].len >= KV_PUSH_BYTES_MIN &&
+	return call->type == KV_EXEC &&
+	       parts[0].len + parts[1].len + parts[2].len >= KV_PUSH_BYTES_MIN &&
 	       (kv_next_block(&parts[0]) || kv_next_block(&parts[1]) || kv_next_block(&parts[2]));
 }
 

@@ -119,6 +119,7 @@ start_writers() { # start_writers COUNT DIR: they write until their host is wipe
 	for n in $(seq "$1"); do start_on 4 "writer$n" dd if=/dev/urandom of="$2/bulk$n" bs=1M count=4096; done
 	until_true 120 has_sent 4 $((before + (3 << 20)))
 }
+# shellcheck disable=SC2016 # perl expands them
 small_write_ms() { # small_write_ms FILE: opens, writes and syncs it; gives up after 40 s
 	timeout -s KILL 40 perl -MIO::Handle -MTime::HiRes=time -e '$begin = time;
 		open(F, "+<", $ARGV[0]) && syswrite(F, "x") && F->sync && close(F) or die "$ARGV[0]: $!\n";

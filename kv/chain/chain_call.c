@@ -6,8 +6,8 @@
 
 #define RACE_NS	     (10 * NS_PER_MS) /* beyond twice the usual wait */
 #define STUCK_NS     (2 * NS_PER_S)
-#define USUAL_FADE   8u	 /* each request takes one part in so many off the usual wait, */
-#define USUAL_FORGET 64u /* and one request in so many takes all */
+#define USUAL_FADE 8u /* each request takes one part in so many off the usual wait */
+#define RACE_EVERY 64u /* requests: the usual wait may be that of a slow front */
 
 struct chain_call {
 	TAILQ_ENTRY(chain_call) link;
@@ -128,12 +128,16 @@ static void learn_from(struct kv_chain *ch, const struct chain_call *c, const st
 		front_lost = true;
 	}
 	ch->stats.races += front_lost;
-	if (++ch->admitted % USUAL_FORGET == 0)
-		ch->usual_wait_ns = 0;
-	else if (c->race_ns)
+	ch->admitted++;
+	if (c->race_ns)
 		ch->usual_wait_ns = (now - c->race_ns) / 2 + (front_lost ? 0 : usual);
 	else
 		ch->usual_wait_ns = u64_max(now - c->born_ns, usual - usual / USUAL_FADE);
+}
+
+static uint64_t patience_ns(const struct kv_chain *ch)
+{
+	return (ch->admitted + 1) % RACE_EVERY == 0 ? 0 : 2 * ch->usual_wait_ns + RACE_NS;
 }
 
 /* The blocks of a request wait behind those of older ones. So their progress counts for it, and it
@@ -159,7 +163,7 @@ void chain__calls_turn(struct kv_chain *ch)
 			continue;
 		}
 		if (!has_race && !c->race_ns &&
-		    now - c->born_ns >= 2 * ch->usual_wait_ns + RACE_NS) {
+		    now - c->born_ns >= patience_ns(ch)) {
 			c->race_ns = now;
 			(void)chase(ch, c);
 		}

@@ -119,8 +119,24 @@ static void each_node_sends_the_data_once(void)
 	}
 }
 
+/* Its delay is too short to start a race. */
+static void a_slightly_slow_relay_is_replaced(void)
+{
+	const uint32_t blocks = KV_PUSH_BYTES_MIN / BLOCK_SIZE;
+	uint64_t took_ns[CW_WRITES_MAX];
+
+	cw_start(3);
+	for (uint32_t id = 0; id <= cw.members; id++)
+		cw.hosts[id].mbit = (id == 2 ? 2 : 10) * CW_MBIT;
+	for (unsigned i = 0; i < CW_WRITES_MAX; i++)
+		took_ns[i] = cw_write(blocks, true);
+	cw_end();
+	CHECK_TRUE(2 * took_ns[CW_WRITES_MAX - 1] < took_ns[0]);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(no_follower_slows_writes_down),
 	CHECK_TEST(each_node_sends_the_data_once),
+	CHECK_TEST(a_slightly_slow_relay_is_replaced),
 };
 CHECK_MAIN(tests)

@@ -7,7 +7,7 @@ SIM_LIBS := $(foreach f,$(SIM_FOLDERS),$(BUILD)/lib$(f).a) $(BUILD)/libcheck.a
 SIM_WRAP := wal__damaged kv_roster_add_group engine_space space_plan space_settle space_admit \
 	engine_patch_new engine_patch_decide engine_patch_move engine_changes_limit kv_apply_open kv_apply_run \
 	pthread_create pthread_join pthread_setname_np pthread_mutex_lock pthread_cond_wait \
-	engine_warm engine_waited_ns \
+	engine_warm engine_waited_ns net_conn_round_trip_ns kv_chain_hear kv_chain_packed \
 	pthread_cond_clockwait \
 	pthread_cond_signal malloc_trim clock_gettime mkdir paxos_start paxos_free paxos_step tsm_end_entry \
 	tsm_request_encode tsm_command_commit txn__reply txn__client_close getpid fopen \

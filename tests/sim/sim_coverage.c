@@ -41,6 +41,10 @@ static const char *const texts[] = {KINDS(X)};
 /* A batch must have a rare fault from so many seeds on: about 15 of them should meet it. */
 static const uint64_t due_from[SIM_FAULT_COUNT] = {
 	[SIM_FAULT_DUPLICATE] = 300,
+	[SIM_FAULT_PUSH_LOST] = 300,
+	[SIM_FAULT_PUSH_REPEATED] = 300,
+	[SIM_FAULT_PUSH_EVICTED] = 300,
+	[SIM_FAULT_PUSH_DAMAGED] = 300,
 	[SIM_FAULT_MOUNT_UPGRADE] = 100,
 	[SIM_FAULT_MOUNT_RECOVERY] = 100,
 	[SIM_FAULT_SYNC_FAIL] = 300,

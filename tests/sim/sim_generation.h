@@ -24,7 +24,8 @@
 	X(LOCK_DEFERRALS, "deferred expiry for holders of locks")                                  \
 	X(LATE_CELLS, "extents, late cells")                                                       \
 	X(SPREAD, "files that lie away from their directories")                                    \
-	X(PREFETCH, "prefetching of small files")
+	X(PREFETCH, "prefetching of small files")                                                  \
+	X(PUSHES, "blocks that travel ahead")
 
 enum sim_generation {
 	SIM_GEN_NONE,

@@ -152,6 +152,11 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(PARTITION, "two-way partitions")                                                         \
 	X(ONE_WAY, "one-way partitions")                                                           \
 	X(SLOW_LINK, "slow links")                                                                 \
+	X(PACKED, "messages that named blocks")                                                    \
+	X(PUSH_LOST, "frames of chains lost")                                                      \
+	X(PUSH_REPEATED, "frames of chains repeated")                                              \
+	X(PUSH_EVICTED, "pushed blocks evicted")                                                   \
+	X(PUSH_DAMAGED, "pushed blocks damaged")                                                   \
 	X(CRASH, "nodes killed")                                                                   \
 	X(CLEAN_STOP, "nodes stopped cleanly")                                                     \
 	X(POWER_CUT, "power cuts of all nodes")                                                    \

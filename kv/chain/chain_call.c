@@ -4,9 +4,9 @@
 #include "base/u64.h"
 #include "kv/chain/chain_internal.h"
 
-#define RACE_NS	     (10 * NS_PER_MS) /* beyond twice the usual wait */
-#define STUCK_NS     (2 * NS_PER_S)
-#define USUAL_FADE 8u /* each request takes one part in so many off the usual wait */
+#define RACE_NS	   (10 * NS_PER_MS) /* beyond twice the usual wait */
+#define STUCK_NS   (2 * NS_PER_S)
+#define USUAL_FADE 8u  /* each request takes one part in so many off the usual wait */
 #define RACE_EVERY 64u /* requests: the usual wait may be that of a slow front */
 
 struct chain_call {
@@ -162,8 +162,7 @@ void chain__calls_turn(struct kv_chain *ch)
 			call_free(ch, c);
 			continue;
 		}
-		if (!has_race && !c->race_ns &&
-		    now - c->born_ns >= patience_ns(ch)) {
+		if (!has_race && !c->race_ns && now - c->born_ns >= patience_ns(ch)) {
 			c->race_ns = now;
 			(void)chase(ch, c);
 		}

@@ -12,8 +12,9 @@
 #include "consensus/paxos.h"
 #include "kv/node/node_wire.h"
 #include "kv/node/transfer/snapshot_wire.h"
+#include "kv/push_wire.h"
 #include "tests/lib/check.h"
-#include "tests/lib/kv_fixture.h"
+#include "tests/lib/kv_guest.h"
 
 static struct kvf f;
 
@@ -327,6 +328,53 @@ static void snapshots_are_for_nodes(void)
 	kvf_run(&f, snapshot_story);
 }
 
+/* ---- pushes ---- */
+
+static bool takes_pushes(struct kvf *k, void *ctx)
+{
+	struct slice word = slice_str(KV_IDENTITY_PUSHES);
+	struct buf *reply = ctx;
+
+	CHECK_OK(kvf_call(k, 1, KV_IDENTITY, word, KVF_DEADLINE_NS, reply, NULL));
+	return slice_eq(buf_slice(reply), word);
+}
+
+static void pushes_story(struct kvf *k)
+{
+	static const uint8_t one_way[] = {KV_PUSH, KV_NODE_BLOCKS, KV_NODE_HAVE, KV_NODE_LACK,
+					  KV_NODE_PACKED};
+	struct buf packed = BUF_INIT, b = BUF_INIT;
+
+	buf_add_u8(&packed, KV_EXEC);
+	kv_piece_encode(&packed, (struct kv_piece){.id = 1});
+	CHECK_OK(kvf_init(k, 1, 3));
+	CHECK_FALSE(takes_pushes(k, &b));
+	CHECK_ERR(kvf_call(k, 1, KV_PACKED, buf_slice(&packed), KVF_DEADLINE_NS, &b, NULL),
+		  ERR_UNSUPPORTED);
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
+	CHECK_TRUE(kvf_wait(k, takes_pushes, &b));
+	CHECK_ERR(kvf_call(k, 1, KV_PACKED, buf_slice(&packed), KVF_DEADLINE_NS, &b, NULL), ERR_BUSY);
+	packed.len--;
+	CHECK_ERR(kvf_call(k, 1, KV_PACKED, buf_slice(&packed), KVF_DEADLINE_NS, &b, NULL), ERR_PROTO);
+	for (size_t i = 0; i < sizeof(one_way); i++) {
+		int fd = dial(k, 1);
+
+		buf_reset(&b);
+		net_frame_encode(&b, one_way[i], 0, 0, (struct slice){0});
+		send_bytes(fd, buf_slice(&b));
+		CHECK_TRUE(is_closed(fd));
+		close(fd);
+	}
+	check_alive(k);
+	buf_release(&packed);
+	buf_release(&b);
+}
+
+static void pushes_need_their_level_and_shape(void)
+{
+	kvf_run(&f, pushes_story);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, noise_gets_the_connection_closed),
 	CHECK_TEST_WITH(setup, teardown, garbage_bodies),
@@ -335,5 +383,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, garbage_under_a_lease_is_answered),
 	CHECK_TEST_WITH(setup, teardown, strangers_are_shown_the_door),
 	CHECK_TEST_WITH(setup, teardown, snapshots_are_for_nodes),
+	CHECK_TEST_WITH(setup, teardown, pushes_need_their_level_and_shape),
 };
 CHECK_MAIN(tests)

@@ -67,6 +67,12 @@
 	X(snapshot_bytes, COUNTER, "way", NULL, "Bytes of copies and patches, received and sent") \
 	X(patches, COUNTER, NULL, NULL, "Patches of missed changes that this node has installed") \
 	X(patch_bytes, COUNTER, "way", NULL, "Bytes of patches, received and sent") \
+	X(push_bytes, COUNTER, "way", NULL, \
+	  "Bytes of blocks that travelled ahead of their writes") \
+	X(push_misses, COUNTER, NULL, NULL, \
+	  "Requests and messages that came without their blocks, and had to be repeated") \
+	X(push_reroutes, COUNTER, NULL, NULL, \
+	  "Times that this leader found a faster follower to pass blocks on") \
 	X(scrub_read_bytes, COUNTER, NULL, NULL, "Bytes that this node has read for scrubs") \
 	X(scrub_findings, COUNTER, NULL, NULL, "Damaged copies that scrubs found while this node led") \
 	X(scrub_interval_seconds, GAUGE, NULL, NULL, "The option --scrub-interval") \

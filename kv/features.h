@@ -44,7 +44,8 @@ enum kv_level_source {
 	X(KEPT_COPIES, 6, PROGRAM, "discarding a copy", false)                                     \
 	X(FILE_COPIES, 6, MARK, "restoring small files at a start", false)                         \
 	X(SCRUB_RESULTS, 6, EPOCH, "findings of the last scrub", false)                            \
-	X(HISTORIES, 6, EPOCH, "detection of forked histories", true)
+	X(HISTORIES, 6, EPOCH, "detection of forked histories", true)                              \
+	X(PUSHES, 6, MARK, "faster large writes", false)
 
 #define X(name, level, source, text, advertised) KV_FEATURE_##name,
 enum kv_feature { KV_FEATURES(X) KV_FEATURE_COUNT };

@@ -10,15 +10,6 @@
 #include "base/buf.h"
 #include "base/limits.h"
 
-enum {
-	KV_NODE_BLOCKS = 12,
-	KV_NODE_HAVE = 13,
-	KV_NODE_LACK = 14,
-	KV_NODE_PACKED = 15,
-	KV_PUSH = 73,
-	KV_PACKED = 74,
-};
-
 /* A body of KV_IDENTITY. A node that takes pushes answers with this word, all others as usual. */
 #define KV_IDENTITY_PUSHES "pushes"
 

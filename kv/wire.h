@@ -35,6 +35,12 @@ enum kv_frame {
 	KV_NODE_HELD_UP = 10, /* to a follower: group | slot | ns that the call has waited for it */
 	KV_WAITED = 11,	      /* to a caller: trace_wait */
 
+	/* one-way, node to node, level 6: kv/chain/README.md */
+	KV_NODE_BLOCKS = 12,
+	KV_NODE_HAVE = 13,
+	KV_NODE_LACK = 14,
+	KV_NODE_PACKED = 15,
+
 	/* calls from clients, and between nodes */
 	KV_MAP = 16,	   /* no body -> kv_layout (kv/layout.h); ERR_NOT_READY before init */
 	KV_EXEC = 17,	   /* group u64 | request bytes -> reply bytes of the state machine */
@@ -92,6 +98,10 @@ enum kv_frame {
 
 	KV_MEND = 70, /* one value for a damaged replica: kv/node/repair/mend_call.c */
 	KV_ROTATE = 72, /* a step towards a new cluster key, level 5: kv/roster/rotation.h */
+
+	/* from clients, level 6; bodies: kv/push_wire.h */
+	KV_PUSH = 73,	/* one-way */
+	KV_PACKED = 74, /* -> as the request that it stands for; ERR_BUSY: a block is missing */
 };
 
 #define KV_WHO_OPERATOR "operator" /* the caller may use the spare connections of a full node */

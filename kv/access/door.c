@@ -1,7 +1,5 @@
 #include "kv/access/door.h"
 
-#include "kv/push_wire.h"
-
 /* ---- frames ---- */
 
 static enum kv_role role_for(uint8_t type)

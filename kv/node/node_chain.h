@@ -4,8 +4,6 @@
 
 #include "kv/chain/chain.h"
 
-#define KV_FEATURE_PUSHES KV_FEATURE_FILE_COPIES /* both come with the mark of level 6 */
-
 struct kv_node;
 struct net_frame;
 struct node_conn;

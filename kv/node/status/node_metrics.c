@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/bytes.h"
+#include "kv/node/node_chain.h"
 #include "kv/node/node_internal.h"
 #include "kv/node/status/node_vitals.h"
 
@@ -227,6 +228,19 @@ static void put_connections(struct kv_node *n, struct metrics *m)
 		metrics_put(m, METRIC_refusals, kv_refusal_name(why), NULL, n->gate.refused[why]);
 }
 
+static void put_pushes(const struct kv_node *n, struct metrics *m)
+{
+	const struct kv_chain_stats s = kv_chain_stats(n->chain);
+
+	metrics_put(m, METRIC_memory_bytes, "pushes", NULL, s.memory_bytes);
+	metrics_put(m, METRIC_push_bytes, "received", NULL, s.pushed * BLOCK_SIZE);
+	metrics_put(m, METRIC_push_bytes, "split", NULL, s.split * BLOCK_SIZE);
+	metrics_put(m, METRIC_push_bytes, "relayed", NULL, s.routed * BLOCK_SIZE);
+	metrics_put(m, METRIC_push_bytes, "direct", NULL, s.direct * BLOCK_SIZE);
+	metrics_put(m, METRIC_push_misses, NULL, NULL, s.missing);
+	metrics_put(m, METRIC_push_reroutes, NULL, NULL, s.races);
+}
+
 static void put_changes(const struct kv_node *n, struct metrics *m)
 {
 	static const char *const causes[PAXOS_CAUSES] = {
@@ -285,6 +299,7 @@ void kv_node_metrics(struct kv_node *n, struct metrics *out)
 	put_queues(n, out);
 	put_snapshots(n, out);
 	put_leases(n, out);
+	put_pushes(n, out);
 	put_changes(n, out);
 	kv__scrub_metrics(n, out);
 	kv__quotas_metrics(n, out);

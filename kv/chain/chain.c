@@ -32,6 +32,7 @@ struct kv_chain *kv_chain_new(struct env *env, const struct kv_chain_io *io, voi
 	ch->ctx = ctx;
 	ch->timer.fire = on_turn;
 	TAILQ_INIT(&ch->batches);
+	TAILQ_INIT(&ch->spent);
 	TAILQ_INIT(&ch->calls);
 	return ch;
 }
@@ -52,7 +53,7 @@ void kv_chain_free(struct kv_chain *ch)
 	chain__clients_free(ch);
 	while (!TAILQ_EMPTY(&ch->batches))
 		chain__batch_free(ch, TAILQ_FIRST(&ch->batches));
-	CHECK(ch->block_bytes == 0 && ch->call_bytes == 0);
+	CHECK(ch->block_bytes == 0 && ch->spent_bytes == 0 && ch->call_bytes == 0);
 	CHECK(!ch->blocks && !ch->signatures);
 	SLIST_FOREACH_SAFE(l, &ch->links, link, next) {
 		CHECK(TAILQ_EMPTY(&l->queue));

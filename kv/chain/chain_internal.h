@@ -22,6 +22,7 @@ struct chain_copy { /* README.md, "Copies" */
 	struct chain_link *link; /* NULL: this place is free */
 	enum chain_state state;
 	bool is_direct;		       /* it travels without the block's route */
+	bool is_announced;	       /* a message has named it, after it was sent */
 	TAILQ_ENTRY(chain_copy) queue; /* exactly while CHAIN_QUEUED */
 };
 
@@ -32,6 +33,7 @@ struct chain_block {
 	struct chain_route route;
 	bool ends;		  /* a request */
 	bool is_named, is_signed; /* by a request; it is in `signatures` */
+	bool is_own, is_spent;	  /* this node gave its id; README.md, "Limits" */
 	uint32_t signature;
 	struct chain_copy copies[CHAIN_COPIES_MAX];
 	UT_hash_handle hh, by_signature;
@@ -39,9 +41,10 @@ struct chain_block {
 
 struct chain_batch { /* the blocks of one frame; they go together */
 	TAILQ_ENTRY(chain_batch) link;
+	TAILQ_ENTRY(chain_batch) spent_link; /* once all its blocks are spent */
 	struct counted_slice kept;
 	uint64_t born_ns;
-	uint32_t count, capacity;
+	uint32_t count, capacity, spent;
 	struct chain_block blocks[];
 };
 
@@ -69,9 +72,9 @@ struct kv_chain {
 	struct kv_chain_stats stats;
 	uint64_t backlog_until_ns;
 
-	TAILQ_HEAD(, chain_batch) batches; /* the oldest first */
+	TAILQ_HEAD(, chain_batch) batches, spent; /* the oldest first */
 	struct chain_block *blocks, *signatures;
-	size_t block_bytes;
+	size_t block_bytes, spent_bytes;
 	uint64_t last_id; /* 0: it has given none */
 
 	SLIST_HEAD(, chain_link) links;
@@ -111,6 +114,7 @@ void chain__sign(struct kv_chain *ch, struct slice pieces, struct slice body);
 /* The block that probably equals @bytes, which lie in @within; or NULL. */
 struct chain_block *chain__recognise(struct kv_chain *ch, struct slice within,
 				     const uint8_t *bytes);
+void chain__check_spent(struct kv_chain *ch, struct chain_block *b);
 void chain__expire(struct kv_chain *ch);
 
 /* ---- chain_link.c ---- */
@@ -121,6 +125,7 @@ void chain__set_state(struct chain_block *b, struct chain_link *l, enum chain_st
 void chain__forward(struct kv_chain *ch, struct chain_block *b, const struct chain_route *route);
 /* Does nothing if the block is queued for @l, or beyond that. */
 void chain__send_direct(struct kv_chain *ch, struct chain_block *b, struct chain_link *l);
+void chain__announce(struct kv_chain *ch, struct chain_block *b, const struct chain_link *l);
 void chain__link_turn(struct kv_chain *ch, struct chain_link *l);
 int chain__hear_blocks(struct kv_chain *ch, uint32_t from, const struct kv_chain_frame *f);
 int chain__hear_ids(struct kv_chain *ch, uint32_t from, const struct kv_chain_frame *f);

@@ -73,7 +73,8 @@ void chain__set_state(struct chain_block *b, struct chain_link *l, enum chain_st
 		return;
 	if (copy->state == CHAIN_QUEUED)
 		TAILQ_REMOVE(&l->queue, copy, queue);
-	*copy = (struct chain_copy){.block = b, .link = l, .state = state};
+	*copy = (struct chain_copy){
+		.block = b, .link = l, .state = state, .is_announced = copy->is_announced};
 	if (state == CHAIN_QUEUED)
 		TAILQ_INSERT_TAIL(&l->queue, copy, queue);
 }
@@ -112,6 +113,15 @@ void chain__send_direct(struct kv_chain *ch, struct chain_block *b, struct chain
 	chain__set_state(b, l, CHAIN_QUEUED);
 	b->copies[i].is_direct = true;
 	chain__wake_by(ch, chain__now(ch));
+}
+
+void chain__announce(struct kv_chain *ch, struct chain_block *b, const struct chain_link *l)
+{
+	uint32_t i = copy_index(b, l);
+
+	CHECK(i < CHAIN_COPIES_MAX && b->copies[i].state >= CHAIN_SENT);
+	b->copies[i].is_announced = true;
+	chain__check_spent(ch, b);
 }
 
 void kv_chain_link_lost(struct kv_chain *ch, uint32_t node)
@@ -169,6 +179,7 @@ static void send_frame(struct kv_chain *ch, struct chain_link *l)
 		parts[last].len += BLOCK_SIZE;
 		head[AT_ENDS] |= b->ends;
 		chain__set_state(b, l, CHAIN_SENT);
+		chain__check_spent(ch, b);
 	}
 	CHECK(count > 0);
 	l->recent_bytes += (uint64_t)count * BLOCK_SIZE;

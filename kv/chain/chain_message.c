@@ -98,11 +98,12 @@ static bool relay_has_failed(const struct kv_chain *ch, const struct chain_link 
 	       (now - l->relayed_ns >= LATE_NS || l->relayed_born_ns > born_ns);
 }
 
-/* Also sends the blocks that no relay will bring. */
+/* Also sends the blocks that no relay will bring. If none is missing, they count as announced. */
 static bool awaits_blocks(struct kv_chain *ch, struct chain_link *l, uint8_t type,
 			  struct slice body)
 {
-	struct slice rest = type == KV_NODE_PACKED ? pieces_of(body) : (struct slice){0};
+	struct slice pieces = type == KV_NODE_PACKED ? pieces_of(body) : (struct slice){0};
+	struct slice rest = pieces;
 	struct chain_block *b;
 	bool awaits = false;
 
@@ -113,6 +114,8 @@ static bool awaits_blocks(struct kv_chain *ch, struct chain_link *l, uint8_t typ
 		if (chain__state(b, l) == CHAIN_EXPECTED && relay_has_failed(ch, l, b))
 			chain__send_direct(ch, b, l);
 	}
+	while (!awaits && (b = chain__next_block(ch, &pieces)) != NULL)
+		chain__announce(ch, b, l);
 	return awaits;
 }
 

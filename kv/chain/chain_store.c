@@ -4,8 +4,9 @@
 #include "base/mem.h"
 #include "kv/chain/chain_internal.h"
 
-#define KEEP_NS	  (30 * NS_PER_S)
-#define EXPIRY_NS (1 * NS_PER_S) /* so much later, batches share a wake-up */
+#define KEEP_NS		(30 * NS_PER_S)
+#define EXPIRY_NS	(1 * NS_PER_S)	     /* so much later, batches share a wake-up */
+#define SPENT_BYTES_MAX (4u * 1024u * 1024u) /* more would cost page faults and cache misses */
 
 /* A signature covers the key that stands before a block, and the block's first bytes. So it costs
  * no pass over the data, and equal blocks of a file have different ones. */
@@ -22,6 +23,8 @@ struct chain_batch *chain__batch_new(struct kv_chain *ch, const struct kv_chain_
 	if (counted_slice_keep(&kept, f->body, f->memory, 0) != 0)
 		return NULL;
 	ch->block_bytes += kept.memory->buf.cap;
+	while (ch->spent_bytes > SPENT_BYTES_MAX)
+		chain__batch_free(ch, TAILQ_FIRST(&ch->spent));
 	while (ch->block_bytes > KV_CHAIN_BYTES_MAX)
 		chain__batch_free(ch, TAILQ_FIRST(&ch->batches));
 	batch = mem_must_alloc(sizeof(*batch) + capacity * sizeof(batch->blocks[0]));
@@ -56,11 +59,30 @@ void chain__batch_free(struct kv_chain *ch, struct chain_batch *batch)
 	CHECK(batch && ch->block_bytes >= batch->kept.memory->buf.cap);
 	for (uint32_t i = 0; i < batch->count; i++)
 		remove_block(ch, &batch->blocks[i]);
+	if (batch->spent > 0 && batch->spent == batch->count) {
+		ch->spent_bytes -= batch->kept.memory->buf.cap;
+		TAILQ_REMOVE(&ch->spent, batch, spent_link);
+	}
 	ch->block_bytes -= batch->kept.memory->buf.cap;
 	counted_slice_release(&batch->kept);
 	TAILQ_REMOVE(&ch->batches, batch, link);
-	CHECK(TAILQ_FIRST(&ch->batches) != batch);
+	CHECK(TAILQ_FIRST(&ch->batches) != batch && TAILQ_FIRST(&ch->spent) != batch);
 	mem_free(batch);
+}
+
+void chain__check_spent(struct kv_chain *ch, struct chain_block *b)
+{
+	if (b->is_spent || !b->is_signed)
+		return;
+	for (const struct chain_copy *c = b->copies; c < b->copies + CHAIN_COPIES_MAX; c++)
+		if (b->is_own ? c->state != CHAIN_NONE && !c->is_announced
+			      : c->state == CHAIN_QUEUED)
+			return;
+	b->is_spent = true;
+	if (++b->batch->spent < b->batch->count)
+		return;
+	ch->spent_bytes += b->batch->kept.memory->buf.cap;
+	TAILQ_INSERT_TAIL(&ch->spent, b->batch, spent_link);
 }
 
 void chain__expire(struct kv_chain *ch)
@@ -105,6 +127,7 @@ struct chain_block *chain__block_add(struct kv_chain *ch, struct chain_batch *ba
 	b->id = id ? id : next_id(ch);
 	b->bytes = batch->kept.bytes.p + offset;
 	b->batch = batch;
+	b->is_own = id == 0;
 	HASH_ADD(hh, ch->blocks, id, sizeof(b->id), b);
 	return b;
 }
@@ -167,6 +190,7 @@ static void sign(struct kv_chain *ch, struct chain_block *b, struct slice body, 
 	b->signature = signature_of(body, body.p + offset);
 	b->is_signed = true;
 	HASH_ADD(by_signature, ch->signatures, signature, sizeof(b->signature), b);
+	chain__check_spent(ch, b);
 }
 
 void chain__sign(struct kv_chain *ch, struct slice pieces, struct slice body)

@@ -153,6 +153,20 @@ static void waiting_requests_are_bounded(void)
 	CHECK_INT_EQ(memory_of(leader) / BLOCK_SIZE, BLOCKS);
 }
 
+static void only_a_lagging_follower_keeps_blocks_alive(void)
+{
+	const uint64_t size = KV_PUSH_BLOCKS_MAX * BLOCK_SIZE, writes = 8;
+
+	for (unsigned i = 0; i < writes; i++)
+		(void)cw_write(KV_PUSH_BLOCKS_MAX, true);
+	for (const struct cw_host *h = leader; h <= last; h++)
+		CHECK_TRUE(memory_of(h) < 6 * size);
+	last->mbit = 1;
+	for (unsigned i = 0; i < writes; i++)
+		(void)cw_write(KV_PUSH_BLOCKS_MAX, true);
+	CHECK_TRUE(memory_of(leader) > writes * size && memory_of(relay) > writes * size);
+}
+
 static void an_idle_chain_keeps_nothing(void)
 {
 	(void)cw_write(BLOCKS, false);
@@ -337,6 +351,7 @@ static const struct check_test tests[] = {
 	CASE(a_request_needs_its_blocks_only_when_it_comes),
 	CASE(unused_pushes_are_bounded),
 	CASE(waiting_requests_are_bounded),
+	CASE(only_a_lagging_follower_keeps_blocks_alive),
 	CASE(an_idle_chain_keeps_nothing),
 	CASE(any_allocation_may_fail),
 	CASE(an_evicted_block_is_sent_again),

@@ -28,6 +28,7 @@
 #define BACKLOG_NS	(250 * NS_PER_MS) /* bytes that wait so long for the window are a backlog, */
 #define BACKLOG_KEEP_NS (3 * NS_PER_S)	  /* which outlasts the pause between two messages */
 
+#define PEEK_BYTES  2048u  /* of a frame that is probably large: they get copied to its own buffer */
 #define PROBE_BYTES 16384u /* uv writes them to a full socket, and so tells when it has room again */
 
 union handle {
@@ -46,6 +47,7 @@ struct stream {
 	bool closing; /* uv_close was called */
 
 	struct inbox in; /* in.secret holds for the other buffers too */
+	bool read_large; /* the last read was of a large frame */
 
 	struct buf out;	      /* gathers until the flush */
 	struct buf writing;   /* what a flush could not write at once */
@@ -156,6 +158,8 @@ static void on_alloc(uv_handle_t *h, size_t suggested, uv_buf_t *b)
 
 	(void)suggested;
 	(void)inbox_room(&s->in, s->hub, &at, &room); /* without room, uv reports UV_ENOBUFS */
+	if (s->read_large && s->in.buf.len == 0)
+		room = u64_min(room, PEEK_BYTES);
 	*b = uv_buf_init((char *)at, (unsigned)room);
 }
 
@@ -176,6 +180,8 @@ static void on_read(uv_stream_t *h, ssize_t n, const uv_buf_t *b)
 		stream_break(s, err_of_status((int)n));
 		return;
 	}
+	if (n > 0)
+		s->read_large = s->in.limit > HUB_BUF_SIZE;
 	s->in.buf.len += (size_t)n;
 	net_stat_add(NET_STAT_BYTES_IN, (uint64_t)n);
 	offer_bytes(s);

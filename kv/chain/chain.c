@@ -19,7 +19,10 @@ static void on_turn(struct env_timer *t)
 		chain__link_turn(ch, l);
 		chain__messages_turn(ch, l);
 	}
-	chain__calls_turn(ch);
+	if (chain__now(ch) >= ch->calls_due_ns)
+		chain__calls_turn(ch);
+	if (!TAILQ_EMPTY(&ch->calls))
+		chain__wake_by(ch, ch->calls_due_ns);
 	chain__expire(ch);
 }
 

@@ -33,9 +33,11 @@ struct kv_chain_io {
 	uint32_t (*followers)(void *ctx, uint32_t group,
 			      struct kv_follower out[GROUP_REPLICAS_MAX]);
 	size_t (*unsent)(void *ctx, uint32_t node); /* bytes on the connection, or KV_CHAIN_DOWN */
+	uint64_t (*sent)(void *ctx,
+			 uint32_t node); /* bytes that it has taken in all, if it is up */
 	uint64_t (*round_trip_ns)(void *ctx,
 				  uint32_t node); /* of one that is up; 0: same machine */
-	/* The frame may get lost. The last part lies in @memory, unless that is NULL. */
+	/* The frame may get lost. The last part may lie in @memory, which may be NULL. */
 	void (*send)(void *ctx, uint32_t node, uint8_t type, const struct slice *parts,
 		     unsigned count, struct counted *memory);
 	/* A plain KV_EXEC, KV_LEASED or KV_PAXOS. May call kv_chain_pack() and kv_chain_holds(). */

@@ -5,6 +5,7 @@
 #include "kv/chain/chain_internal.h"
 
 #define RACE_NS	   (10 * NS_PER_MS) /* beyond twice the usual wait */
+#define PAUSE_NS   (50 * NS_PER_MS) /* without progress, beyond the usual wait */
 #define STUCK_NS   (2 * NS_PER_S)
 #define USUAL_FADE 8u  /* each request takes one part in so many off the usual wait */
 #define RACE_EVERY 64u /* requests: the usual wait may be that of a slow front */
@@ -14,15 +15,19 @@ struct chain_call {
 	struct kv_chain_frame frame; /* whole, with a reference: it needs no block of the store */
 	struct buf pieces;
 	uint32_t group;
+	bool is_admitted; /* it stays until a far front has confirmed, and may race meanwhile */
 	uint32_t missing; /* the fewest copies so far */
 	uint64_t born_ns, progress_ns;
-	uint64_t race_ns; /* its beginning; or 0 */
+	uint64_t
+		round_trip_ns; /* of the front: this part of the usual wait follows the admission */
+	uint64_t race_ns;      /* its beginning; or 0 */
 };
 
 struct standing {
 	struct chain_order order;
 	uint32_t missing[GROUP_REPLICAS_MAX]; /* blocks, by place in the order */
 	uint32_t complete;		      /* followers that miss none */
+	uint32_t ready; /* those, and far ones of the front to which all are sent */
 };
 
 static size_t size_of(const struct chain_call *c)
@@ -43,7 +48,11 @@ void chain__call_add(struct kv_chain *ch, const struct kv_chain_frame *f, uint32
 	c->born_ns = chain__now(ch);
 	ch->call_bytes += size_of(c);
 	TAILQ_INSERT_TAIL(&ch->calls, c, link);
+	chain__sign(ch, buf_slice(&c->pieces), f->body);
+	ch->calls_due_ns = 0;
 	chain__wake_by(ch, c->born_ns);
+	if (ch->call_bytes > KV_CHAIN_HELD_BYTES_MAX)
+		chain__calls_turn(ch);
 }
 
 static void call_free(struct kv_chain *ch, struct chain_call *c)
@@ -65,6 +74,12 @@ void chain__calls_drop(struct kv_chain *ch, uint64_t conn)
 			call_free(ch, c);
 }
 
+/* Are the followers behind the front enough to win a race? */
+static bool has_rivals(const struct chain_order *order)
+{
+	return order->count >= 2 * order->front;
+}
+
 /* Should the follower at @place get @b from the leader, whatever its relay does? */
 static bool goes_direct(const struct chain_call *c, const struct chain_order *order, uint32_t place,
 			const struct chain_block *b)
@@ -73,7 +88,7 @@ static bool goes_direct(const struct chain_call *c, const struct chain_order *or
 
 	if (place >= order->front)
 		return c->race_ns != 0;
-	if (c->race_ns && order->count < 2 * order->front) /* the others are too few to win */
+	if (c->race_ns && !has_rivals(order))
 		return true;
 	return place == 0 || chain__is_far(l) || chain__state(b, l) == CHAIN_NONE ||
 	       memcmp(b->route.nodes, order->route.nodes, (place + 2) * sizeof(uint16_t)) != 0;
@@ -84,21 +99,25 @@ static struct standing chase(struct kv_chain *ch, const struct chain_call *c)
 {
 	struct standing s = {.order = chain__order(ch, c->group)};
 	struct slice rest = buf_slice(&c->pieces);
+	uint32_t unsent[GROUP_REPLICAS_MAX] = {0};
 	struct chain_block *b;
 
 	while ((b = chain__next_block(ch, &rest)) != NULL) {
 		for (uint32_t i = 0; i < s.order.count; i++) {
 			struct chain_link *l = s.order.links[i];
-			bool needs_no_have = i < s.order.front && chain__is_far(l);
 
-			s.missing[i] +=
-				chain__state(b, l) < (needs_no_have ? CHAIN_SENT : CHAIN_HAD);
+			s.missing[i] += chain__state(b, l) < CHAIN_HAD;
+			unsent[i] += chain__state(b, l) < CHAIN_SENT;
 			if (goes_direct(c, &s.order, i, b))
 				chain__send_direct(ch, b, l);
 		}
 	}
-	for (uint32_t i = 0; i < s.order.count; i++)
+	for (uint32_t i = 0; i < s.order.count; i++) {
+		bool needs_no_have = i < s.order.front && chain__is_far(s.order.links[i]);
+
 		s.complete += s.missing[i] == 0;
+		s.ready += (needs_no_have ? unsent[i] : s.missing[i]) == 0;
+	}
 	return s;
 }
 
@@ -114,8 +133,8 @@ static void note_progress(struct chain_call *c, const struct standing *s, uint64
 	c->progress_ns = now_ns;
 }
 
-/* The wait before a lost race must not count as usual: each race would then begin later than the
- * last. */
+/* The wait before a race that has helped must not count as usual: each race would then begin later
+ * than the last. */
 static void learn_from(struct kv_chain *ch, const struct chain_call *c, const struct standing *s)
 {
 	uint64_t now = chain__now(ch), usual = ch->usual_wait_ns;
@@ -130,14 +149,57 @@ static void learn_from(struct kv_chain *ch, const struct chain_call *c, const st
 	ch->stats.races += front_lost;
 	ch->admitted++;
 	if (c->race_ns)
-		ch->usual_wait_ns = (now - c->race_ns) / 2 + (front_lost ? 0 : usual);
+		ch->usual_wait_ns =
+			(now - c->race_ns) / 2 + (front_lost || !has_rivals(&s->order) ? 0 : usual);
 	else
 		ch->usual_wait_ns = u64_max(now - c->born_ns, usual - usual / USUAL_FADE);
 }
 
-static uint64_t patience_ns(const struct kv_chain *ch)
+static bool is_late(const struct kv_chain *ch, const struct chain_call *c, uint64_t now_ns)
 {
-	return (ch->admitted + 1) % RACE_EVERY == 0 ? 0 : 2 * ch->usual_wait_ns + RACE_NS;
+	uint64_t usual = ch->usual_wait_ns;
+
+	if (!c->is_admitted)
+		usual -= u64_min(usual, c->round_trip_ns);
+	return (ch->admitted + 1) % RACE_EVERY == 0 || now_ns - c->born_ns >= 2 * usual + RACE_NS ||
+	       now_ns - c->progress_ns >= u64_min(usual + PAUSE_NS, STUCK_NS / 2);
+}
+
+/* Its messages will carry the blocks that have not left. */
+static void give_up(struct kv_chain *ch, const struct chain_call *c,
+		    const struct chain_order *order)
+{
+	struct slice rest = buf_slice(&c->pieces);
+	struct chain_block *b;
+
+	while ((b = chain__next_block(ch, &rest)) != NULL)
+		for (uint32_t i = 0; i < order->count; i++)
+			if (chain__state(b, order->links[i]) < CHAIN_SENT)
+				chain__set_state(b, order->links[i], CHAIN_NONE);
+}
+
+/* Admits the request if its time has come. True: nothing is left to wait for. */
+static bool advance(struct kv_chain *ch, struct chain_call *c, uint64_t now_ns)
+{
+	const struct standing s = chase(ch, c);
+	bool is_over = true;
+
+	note_progress(c, &s, now_ns);
+	if (s.order.front > 0)
+		c->round_trip_ns = s.order.links[s.order.front - 1]->round_trip_ns;
+	if (s.complete >= s.order.front)
+		learn_from(ch, c, &s);
+	else if (now_ns - c->progress_ns >= STUCK_NS)
+		give_up(ch, c, &s.order);
+	else
+		is_over = ch->call_bytes > KV_CHAIN_HELD_BYTES_MAX;
+	if (!c->is_admitted && (is_over || s.ready >= s.order.front)) {
+		c->is_admitted = true;
+		/* A later write of the same keys may have taken the signatures. */
+		chain__sign(ch, buf_slice(&c->pieces), c->frame.body);
+		ch->io->deliver(ch->ctx, &c->frame);
+	}
+	return is_over;
 }
 
 /* The blocks of a request wait behind those of older ones. So their progress counts for it, and it
@@ -149,24 +211,20 @@ void chain__calls_turn(struct kv_chain *ch)
 	bool has_race = false;
 
 	TAILQ_FOREACH_SAFE(c, &ch->calls, link, next) {
-		const struct standing s = chase(ch, c);
-		bool has_majority = s.complete >= s.order.front;
+		bool is_over;
 
-		note_progress(c, &s, now);
-		progress_ns = c->progress_ns = u64_max(c->progress_ns, progress_ns);
-		if (has_majority && s.order.count > 0)
-			learn_from(ch, c, &s);
-		if (has_majority || now - progress_ns >= STUCK_NS) {
-			chain__sign(ch, buf_slice(&c->pieces), c->frame.body);
-			ch->io->deliver(ch->ctx, &c->frame);
+		c->progress_ns = u64_max(c->progress_ns, progress_ns);
+		is_over = advance(ch, c, now);
+		progress_ns = c->progress_ns;
+		if (is_over) {
 			call_free(ch, c);
 			continue;
 		}
-		if (!has_race && !c->race_ns && now - c->born_ns >= patience_ns(ch)) {
+		if (!has_race && !c->race_ns && is_late(ch, c, now)) {
 			c->race_ns = now;
 			(void)chase(ch, c);
 		}
 		has_race |= c->race_ns != 0;
-		chain__wake_by(ch, now + CHAIN_TICK_NS);
 	}
+	ch->calls_due_ns = now + CHAIN_TICK_NS;
 }

@@ -41,7 +41,7 @@ static void drop_if_unused(struct kv_chain *ch, const struct chain_name *name)
 {
 	const struct chain_block *b = chain__block(ch, name->ours);
 
-	if (b && !b->is_named)
+	if (b && !b->batch->is_named)
 		chain__batch_free(ch, b->batch);
 }
 
@@ -92,17 +92,10 @@ int kv_chain_push(struct kv_chain *ch, const struct kv_chain_frame *f)
 		chain__forward(ch, b, &order.route);
 	}
 	ch->stats.pushed += count;
-	if (order.count > 0) /* restoring a request that follows would delay them */
-		chain__link_turn(ch, order.links[0]);
 	return 0;
 }
 
 /* ---- requests ---- */
-
-static bool has_room(const struct kv_chain *ch)
-{
-	return ch->call_bytes < KV_CHAIN_HELD_BYTES_MAX;
-}
 
 /* Appends @pieces to @out with the nodes' ids. False: a block or the memory is missing. */
 static bool translate(struct kv_chain *ch, uint64_t conn, struct slice pieces, struct buf *out)
@@ -118,7 +111,7 @@ static bool translate(struct kv_chain *ch, uint64_t conn, struct slice pieces, s
 		if (piece.id && !b)
 			return false;
 		if (b) {
-			b->is_named = true;
+			b->batch->is_named = true;
 			piece.id = b->id;
 		}
 		kv_piece_encode(out, piece);
@@ -133,12 +126,7 @@ static int take_request(struct kv_chain *ch, struct kv_chain_frame *plain, struc
 	plain->body = buf_slice(&plain->memory->buf);
 	if (kv_group_request_decode(plain->body, &request) != 0)
 		return ERR_PROTO;
-	if (has_room(ch)) {
-		chain__call_add(ch, plain, request.group, pieces);
-		return 0;
-	}
-	chain__sign(ch, buf_slice(pieces), plain->body);
-	ch->io->deliver(ch->ctx, plain);
+	chain__call_add(ch, plain, request.group, pieces);
 	return 0;
 }
 
@@ -146,6 +134,7 @@ int kv_chain_packed(struct kv_chain *ch, const struct kv_chain_frame *f)
 {
 	struct kv_chain_frame plain = {.conn = f->conn, .id = f->id, .flags = f->flags};
 	struct buf ours = BUF_INIT;
+	struct chain_link *l;
 	struct slice theirs;
 	size_t size;
 	int err;
@@ -156,6 +145,8 @@ int kv_chain_packed(struct kv_chain *ch, const struct kv_chain_frame *f)
 	theirs = slice_of(f->body.p + 1, f->body.len - 1);
 	if (kv_pieces_size(theirs, REQUEST_SIZE_MAX, &size) != 0)
 		return ERR_PROTO;
+	SLIST_FOREACH(l, &ch->links, link) /* the copy below would delay its last blocks */
+		chain__link_turn(ch, l);
 	if (translate(ch, f->conn, theirs, &ours))
 		plain.memory = chain__restore(ch, buf_slice(&ours), size);
 	ch->stats.missing += !plain.memory;
@@ -171,13 +162,16 @@ struct splitter {
 	struct chain_order order;
 };
 
+/* A repeated request shares the blocks of its original, and so joins it in time for the reply. */
 static uint64_t split_off(void *ctx, const uint8_t *bytes)
 {
 	struct splitter *s = ctx;
 	size_t offset = (size_t)(bytes - s->batch->kept.bytes.p);
-	struct chain_block *b = chain__block_add(s->chain, s->batch, offset, 0);
+	struct chain_block *b = chain__recognise(s->chain, s->batch->kept.bytes, bytes);
 
-	b->ends = s->batch->count == s->batch->capacity;
+	if (b && b->is_own && !b->is_spent && memcmp(b->bytes, bytes, BLOCK_SIZE) == 0)
+		return b->id;
+	b = chain__block_add(s->chain, s->batch, offset, 0);
 	chain__forward(s->chain, b, &s->order.route);
 	return b->id;
 }
@@ -190,7 +184,7 @@ bool kv_chain_splits(struct kv_chain *ch, const struct kv_chain_frame *f)
 	struct buf pieces = BUF_INIT;
 	uint32_t count = 0;
 
-	if (f->body.len < KV_PUSH_BYTES_MIN || f->body.len > REQUEST_SIZE_MAX || !has_room(ch) ||
+	if (f->body.len < KV_PUSH_BYTES_MIN || f->body.len > REQUEST_SIZE_MAX ||
 	    kv_group_request_decode(f->body, &request) != 0)
 		return false;
 	s.order = chain__order(ch, request.group);
@@ -208,5 +202,9 @@ bool kv_chain_splits(struct kv_chain *ch, const struct kv_chain_frame *f)
 		return false;
 	}
 	chain__call_add(ch, &kept, request.group, &pieces);
+	if (s.batch->count > 0)
+		s.batch->blocks[s.batch->count - 1].ends = true;
+	else
+		chain__batch_free(ch, s.batch);
 	return true;
 }

@@ -31,9 +31,9 @@ struct chain_block {
 	const uint8_t *bytes;
 	struct chain_batch *batch;
 	struct chain_route route;
-	bool ends;		  /* a request */
-	bool is_named, is_signed; /* by a request; it is in `signatures` */
-	bool is_own, is_spent;	  /* this node gave its id; README.md, "Limits" */
+	bool ends;	       /* a request */
+	bool is_signed;	       /* it is in `signatures` */
+	bool is_own, is_spent; /* this node gave its id; README.md, "Limits" */
 	uint32_t signature;
 	struct chain_copy copies[CHAIN_COPIES_MAX];
 	UT_hash_handle hh, by_signature;
@@ -45,6 +45,7 @@ struct chain_batch { /* the blocks of one frame; they go together */
 	struct counted_slice kept;
 	uint64_t born_ns;
 	uint32_t count, capacity, spent;
+	bool is_named; /* by a request */
 	struct chain_block blocks[];
 };
 
@@ -53,6 +54,7 @@ struct chain_link { /* to another node; lives as long as the chain */
 	uint32_t node;
 	TAILQ_HEAD(, chain_copy) queue;
 	uint64_t recent_bytes, sent_ns; /* of blocks; the bytes fade */
+	uint64_t blocks_end;		/* of the last ones, in the bytes of the connection */
 	struct buf haves;		/* the body of the next KV_NODE_HAVE, */
 	uint64_t haves_due_ns;		/* and when it must leave */
 	uint64_t relayed_ns;		/* when it last confirmed a block that came from others, */
@@ -84,6 +86,7 @@ struct kv_chain {
 	struct chain_client *clients;
 	TAILQ_HEAD(, chain_call) calls; /* the oldest first */
 	size_t call_bytes;
+	uint64_t calls_due_ns; /* for the next look at them; news sets it to 0 */
 	uint64_t usual_wait_ns, admitted;
 };
 
@@ -142,7 +145,7 @@ bool chain__is_far(const struct chain_link *l);
 uint32_t chain__place(const struct chain_route *r, uint32_t node); /* or GROUP_REPLICAS_MAX */
 
 /* ---- chain_call.c ---- */
-/* Takes a reference to f->memory, and the memory of @pieces. */
+/* Takes a reference to f->memory, and the memory of @pieces. May deliver older requests. */
 void chain__call_add(struct kv_chain *ch, const struct kv_chain_frame *f, uint32_t group,
 		     struct buf *pieces);
 void chain__calls_turn(struct kv_chain *ch);

@@ -19,6 +19,7 @@
 #define UNSENT_SHARE	8u		  /* of that, the connection takes one part in so many, */
 #define FRAME_SHARE	16u		  /* and so does a frame, beyond its first block */
 #define FRAME_BLOCKS	8u		  /* at most: each hop awaits the whole frame */
+#define FRAME_PARTS	7u		  /* net_send() would copy more */
 #define RETRY_NS_MIN	(NS_PER_MS / 5)	  /* of a full connection */
 #define RETRY_NS_MAX	(20 * NS_PER_MS)
 #define HAVE_NS		(20 * NS_PER_MS)
@@ -135,7 +136,7 @@ void kv_chain_link_lost(struct kv_chain *ch, uint32_t node)
 			chain__set_state(b, l, CHAIN_EXPECTED);
 	CHECK(TAILQ_EMPTY(&l->queue));
 	chain__messages_drop(l);
-	l->measure_ns = 0;
+	l->measure_ns = l->blocks_end = 0;
 }
 
 /* ---- sending ---- */
@@ -145,8 +146,7 @@ static bool shares_frame(const struct chain_copy *first, uint32_t count,
 {
 	const struct chain_block *b = first->block;
 
-	return next && next->block->batch == b->batch && next->block->id == b->id + count &&
-	       next->is_direct == first->is_direct &&
+	return next && next->block->id == b->id + count && next->is_direct == first->is_direct &&
 	       memcmp(&next->block->route, &b->route, sizeof(b->route)) == 0;
 }
 
@@ -167,11 +167,13 @@ static void send_frame(struct kv_chain *ch, struct chain_link *l)
 	uint64_t most = u64_min(1 + l->recent_bytes / FRAME_SHARE / BLOCK_SIZE, FRAME_BLOCKS);
 	const struct chain_copy first = *TAILQ_FIRST(&l->queue);
 	uint8_t head[HEAD_SIZE];
-	struct slice parts[1 + FRAME_BLOCKS] = {{head, sizeof(head)}};
+	struct slice parts[FRAME_PARTS] = {{head, sizeof(head)}};
 	uint32_t count = 0, last = 0;
 
 	put_head(ch, &first, head);
-	for (; count < most && shares_frame(&first, count, TAILQ_FIRST(&l->queue)); count++) {
+	for (; count < most && last + 1 < FRAME_PARTS &&
+	       shares_frame(&first, count, TAILQ_FIRST(&l->queue));
+	     count++) {
 		struct chain_block *b = TAILQ_FIRST(&l->queue)->block;
 
 		if (last == 0 || parts[last].p + parts[last].len != b->bytes)
@@ -186,18 +188,33 @@ static void send_frame(struct kv_chain *ch, struct chain_link *l)
 	*(first.is_direct ? &ch->stats.direct : &ch->stats.routed) += count;
 	ch->io->send(ch->ctx, l->node, KV_NODE_BLOCKS, parts, last + 1,
 		     first.block->batch->kept.memory);
+	l->blocks_end = ch->io->sent(ch->ctx, l->node);
+	if (chain__is_far(l))
+		ch->calls_due_ns = 0;
 }
 
-/* Small frames of this turn are unsent too, and must not hold up a block. */
+/* If only other frames wait on the connection, blocks may add as many bytes. Otherwise a stream of
+ * small writes would starve them. Returns the sum, or 0. */
+static size_t fair_limit(const struct kv_chain *ch, const struct chain_link *l)
+{
+	size_t unsent = ch->io->unsent(ch->ctx, l->node);
+
+	if (unsent == KV_CHAIN_DOWN || ch->io->sent(ch->ctx, l->node) < l->blocks_end + unsent)
+		return 0;
+	return 2 * unsent;
+}
+
 static void send_blocks(struct kv_chain *ch, struct chain_link *l, uint64_t now_ns)
 {
+	size_t fair = fair_limit(ch, l);
+
 	while (!TAILQ_EMPTY(&l->queue)) {
 		uint64_t idle_ns = now_ns - l->sent_ns;
 		uint64_t recent = l->recent_bytes * RECENT_NS / (RECENT_NS + idle_ns);
 
 		if (now_ns - TAILQ_FIRST(&l->queue)->block->batch->born_ns >= BACKLOG_NS)
 			ch->backlog_until_ns = now_ns + BACKLOG_KEEP_NS;
-		if (ch->io->unsent(ch->ctx, l->node) > u64_max(recent, BLOCK_SIZE) / UNSENT_SHARE) {
+		if (ch->io->unsent(ch->ctx, l->node) > u64_max(recent / UNSENT_SHARE, fair)) {
 			chain__wake_by(ch,
 				       now_ns + u64_min(RETRY_NS_MIN + idle_ns / 2, RETRY_NS_MAX));
 			return;
@@ -305,6 +322,7 @@ int chain__hear_ids(struct kv_chain *ch, uint32_t from, const struct kv_chain_fr
 
 	if (f->body.len % sizeof(uint64_t) != 0)
 		return ERR_PROTO;
+	ch->calls_due_ns = 0;
 	for (size_t at = 0; at < f->body.len; at += sizeof(uint64_t)) {
 		struct chain_block *b = chain__block(ch, be64_get(f->body.p + at));
 

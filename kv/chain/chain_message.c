@@ -158,8 +158,18 @@ bool kv_chain_holds(struct kv_chain *ch, const struct kv_chain_message *m)
 	return true;
 }
 
+static bool names_queued_block(struct kv_chain *ch, const struct chain_link *l, struct slice pieces)
+{
+	const struct chain_block *b;
+
+	while ((b = chain__next_block(ch, &pieces)) != NULL)
+		if (chain__state(b, l) == CHAIN_QUEUED)
+			return true;
+	return false;
+}
+
 /* A message that is due leaves without HAVE: a far follower has the blocks by the time it arrives.
- */
+ * It is dropped if it would overtake them for sure. */
 void chain__messages_turn(struct kv_chain *ch, struct chain_link *l)
 {
 	struct chain_message *held, *next;
@@ -173,7 +183,8 @@ void chain__messages_turn(struct kv_chain *ch, struct chain_link *l)
 			chain__wake_by(ch, held->due_ns);
 			continue;
 		}
-		ch->io->send(ch->ctx, l->node, held->type, &body, 1, NULL);
+		if (held->type != KV_NODE_PACKED || !names_queued_block(ch, l, pieces_of(body)))
+			ch->io->send(ch->ctx, l->node, held->type, &body, 1, NULL);
 		message_free(l, held);
 	}
 }

@@ -63,7 +63,7 @@ struct chain_order chain__order(struct kv_chain *ch, uint32_t group)
 	struct kv_follower followers[GROUP_REPLICAS_MAX];
 	struct candidate up[GROUP_REPLICAS_MAX];
 	struct chain_order order = {.route = {{(uint16_t)ch->self}}};
-	uint32_t all = ch->io->followers(ch->ctx, group, followers), count = 0;
+	uint32_t all = ch->io->followers(ch->ctx, group, followers), count = 0, hops = 0;
 	uint64_t least_lag = UINT64_MAX;
 	bool has_wire = false;
 
@@ -83,7 +83,8 @@ struct chain_order chain__order(struct kv_chain *ch, uint32_t group)
 	order.front = (all + 1) / 2;
 	for (uint32_t i = 0; i < count && (i < order.front || !up[i].rank[BY_LAG]); i++) {
 		order.links[order.count++] = up[i].link;
-		order.route.nodes[order.count] = (uint16_t)up[i].link->node;
+		if (i == 0 || i >= order.front || !chain__is_far(up[i].link)) /* else: directly */
+			order.route.nodes[++hops] = (uint16_t)up[i].link->node;
 	}
 	return order;
 }

@@ -1,4 +1,4 @@
-/* The blocks in memory, by id and by signature. They stay in the buffers in which they arrived. */
+/* The blocks in memory, by id and by signature. Large frames keep their buffers. */
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/mem.h"

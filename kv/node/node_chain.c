@@ -41,6 +41,13 @@ static size_t io_unsent(void *ctx, uint32_t node)
 	return c ? net_conn_unsent(c) : KV_CHAIN_DOWN;
 }
 
+static uint64_t io_sent(void *ctx, uint32_t node)
+{
+	const struct net_conn *c = conn_to(ctx, node);
+
+	return c ? net_conn_sent(c) : 0;
+}
+
 static uint64_t io_round_trip_ns(void *ctx, uint32_t node)
 {
 	return net_conn_round_trip_ns(conn_to(ctx, node));
@@ -74,6 +81,7 @@ static void io_deliver(void *ctx, const struct kv_chain_frame *f)
 const struct kv_chain_io kv__chain_io = {
 	.followers = io_followers,
 	.unsent = io_unsent,
+	.sent = io_sent,
 	.round_trip_ns = io_round_trip_ns,
 	.send = io_send,
 	.deliver = io_deliver,

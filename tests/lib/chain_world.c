@@ -76,6 +76,11 @@ static size_t io_unsent(void *ctx, uint32_t node)
 	return h->to[node].bytes - u64_min(h->to[node].bytes, window);
 }
 
+static uint64_t io_sent(void *ctx, uint32_t node)
+{
+	return node < CW_HOSTS ? ((const struct cw_host *)ctx)->to[node].sent : 0;
+}
+
 static uint64_t io_round_trip_ns(void *ctx, uint32_t node)
 {
 	(void)ctx;
@@ -102,6 +107,7 @@ static void io_send(void *ctx, uint32_t node, uint8_t type, const struct slice *
 	for (unsigned i = 0; i < count; i++)
 		buf_add_slice(&f->body->buf, parts[i]);
 	h->frames_out++;
+	h->to[node].sent += f->left;
 	h->to[node].bytes += f->left;
 	h->to[node].messages += is_message(type);
 	STAILQ_INSERT_TAIL(&h->to[node].waiting, f, link);
@@ -136,8 +142,8 @@ static void io_deliver(void *ctx, const struct kv_chain_frame *f)
 		cw_send_message(1, id, 1, f->body);
 }
 
-static const struct kv_chain_io io = {io_followers, io_unsent, io_round_trip_ns, io_send,
-				      io_deliver};
+static const struct kv_chain_io io = {io_followers,	io_unsent, io_sent,
+				      io_round_trip_ns, io_send,   io_deliver};
 
 /* ---- time ---- */
 

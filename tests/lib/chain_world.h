@@ -14,7 +14,8 @@
 
 struct cw_wire { /* from one host to another */
 	STAILQ_HEAD(, cw_frame) waiting, flying;
-	size_t bytes;	   /* that wait */
+	size_t bytes; /* that wait */
+	uint64_t sent;
 	uint32_t messages; /* on their way */
 	bool is_cut;
 };

@@ -126,6 +126,64 @@ static void a_request_needs_its_blocks_only_when_it_comes(void)
 	CHECK_INT_EQ(last->got, 1);
 }
 
+static void inline_writes_do_not_starve_blocks(void)
+{
+	struct slice write = cw_new_write(4 * BLOCKS), other = cw_new_write(2);
+
+	cw_send(KV_EXEC, write);
+	for (unsigned ms = 0; ms < 1000 && leader->got == 0; ms++) {
+		for (uint32_t to = 2; to <= 3; to++)
+			while (leader->to[to].bytes < WRITE_SIZE_MAX)
+				cw_send_message(1, to, 2, other);
+		cw_run(NS_PER_MS);
+	}
+	CHECK_INT_EQ(leader->got, 1);
+}
+
+static void a_repeat_shares_the_blocks_of_its_original(void)
+{
+	struct slice write = push_write();
+
+	leader->loses = KV_NODE_HAVE;
+	CHECK_OK(request(CW_CONN));
+	CHECK_TRUE(kv_chain_splits(leader->chain,
+				   &(struct kv_chain_frame){.type = KV_EXEC, .body = write}));
+	cw_run(SETTLE_NS);
+	CHECK_TRUE(TAILQ_EMPTY(&leader->chain->calls));
+	CHECK_INT_EQ(leader->bytes_out / BLOCK_SIZE, BLOCKS);
+}
+
+static void a_frozen_far_front_loses_a_race(void)
+{
+	relay->delay_ns = last->delay_ns = NS_PER_MS;
+	(void)cw_write(BLOCKS, true);
+	relay->frozen_ns = cw.now_ns;
+	CHECK_TRUE(cw_write(BLOCKS, true) < 50 * NS_PER_MS);
+	CHECK_TRUE(cw_write(BLOCKS, true) < 20 * NS_PER_MS);
+}
+
+static void races_without_rivals_do_not_get_later(void)
+{
+	cw_end();
+	cw_start(5);
+	cw_kill(4);
+	cw_kill(5);
+	relay->to[3].is_cut = true;
+	for (unsigned i = 0; i < 10; i++)
+		CHECK_TRUE(cw_write(BLOCKS, true) < 55 * NS_PER_MS);
+}
+
+static void a_far_second_follower_gets_one_copy(void)
+{
+	cw_end();
+	cw_start(5);
+	cw_kill(4);
+	cw_kill(5);
+	last->delay_ns = NS_PER_MS;
+	(void)cw_write(BLOCKS, true);
+	CHECK_INT_EQ((leader->to[3].sent + relay->to[3].sent) / BLOCK_SIZE, BLOCKS);
+}
+
 /* ---- memory ---- */
 
 static void unused_pushes_are_bounded(void)
@@ -145,6 +203,7 @@ static void unused_pushes_are_bounded(void)
 
 static void waiting_requests_are_bounded(void)
 {
+	leader->loses = KV_NODE_HAVE;
 	(void)push_write();
 	for (unsigned i = 0; i <= KV_CHAIN_HELD_BYTES_MAX / BLOCKS / BLOCK_SIZE; i++)
 		CHECK_OK(request(CW_CONN));
@@ -349,6 +408,11 @@ static const struct check_test tests[] = {
 	CASE(ids_belong_to_their_connection),
 	CASE(only_writers_push),
 	CASE(a_request_needs_its_blocks_only_when_it_comes),
+	CASE(inline_writes_do_not_starve_blocks),
+	CASE(a_repeat_shares_the_blocks_of_its_original),
+	CASE(a_frozen_far_front_loses_a_race),
+	CASE(races_without_rivals_do_not_get_later),
+	CASE(a_far_second_follower_gets_one_copy),
 	CASE(unused_pushes_are_bounded),
 	CASE(waiting_requests_are_bounded),
 	CASE(only_a_lagging_follower_keeps_blocks_alive),

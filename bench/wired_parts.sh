@@ -63,7 +63,8 @@ gluster_up() {
 			"option working-directory $home/working" "option run-directory $home/run" \
 			"option logging-directory $home/logging" "option glusterd-sockfile $home/socket" \
 			"option transport.socket.bind-address $NET.$host" 'option transport.socket.listen-port 24007' \
-			end-volume >"$home/volume"
+			'option transport.socket.keepalive-'{'time 10','interval 2'} 'option ping-timeout 0' \
+			'option transport.tcp-user-timeout 0' end-volume >"$home/volume"
 		start_on $host "g$host" glusterd -N -f "$home/volume" -l "$home.log" -p "$home/pid"
 		until_true 120 grep "Final graph" "$home.log"
 		until_true 60 gluster_cli peer probe "$NET.$host"

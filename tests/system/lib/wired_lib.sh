@@ -42,6 +42,7 @@ plug_all() {
 		unshare --net="$T/host$host" ip link set lo up
 		ip link add "port$host" up master switch type veth peer name eth0 netns "$T/host$host"
 		on $host sh -ec "ip address add $NET.$host/24 dev eth0; ip link set eth0 up"
+		[ -z "${WIRED_TCP:-}" ] || on $host ip route replace $NET.0/24 dev eth0 congctl "$WIRED_TCP"
 	done
 	mkdir "$MNT" "$MNT2"
 }

@@ -16,9 +16,9 @@ struct kv_ahead {
 
 uint32_t kv__frame_blocks(const struct kv_client *c)
 {
-	uint64_t blocks = c->window.done / FRAMES_PER_WINDOW / BLOCK_SIZE;
+	uint64_t blocks = 1 + c->window.done / FRAMES_PER_WINDOW / BLOCK_SIZE;
 
-	return (uint32_t)u64_min(u64_max(blocks, 1), KV_FRAME_BLOCKS_MAX);
+	return (uint32_t)u64_min(blocks, KV_FRAME_BLOCKS_MAX);
 }
 
 static void push_first(struct env_timer *timer)

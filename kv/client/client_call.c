@@ -225,6 +225,7 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 	case ERR_ACCESS:
 		return after_refusal(a, ++a->refusals >= REFUSED_TRIES);
 	case ERR_NOSPACE:
+		a->pushes = false; /* or each retry would cross the whole chain */
 		trace_move(&a->span, place_of(a, TRACE_QUEUE));
 		if (slice_eq(e->body, slice_str(KV_OVER_QUOTA)))
 			return ERR_QUOTA;
@@ -411,6 +412,7 @@ static uint64_t on_overdue(struct net_wait *w)
 		return 0;
 	if (late_ns >= a->lost_ns) {
 		a->was_lost = true;
+		a->pushes = false; /* the leader recognises the blocks of a plain copy */
 		a->lost_ns = u64_min(2 * a->lost_ns, LOST_NS_MAX);
 		return 0;
 	}

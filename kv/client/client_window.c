@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "base/err.h"
+#include "base/limits.h"
 #include "base/u64.h"
 
 #define WINDOW_BYTES_MIN (256ull * 1024)
@@ -26,9 +27,11 @@ static bool fits(const struct kv_window *w, size_t bytes)
 	return w->flying + w->ahead + bytes <= WINDOW_BYTES_MIN + w->done;
 }
 
+/* Several full requests keep the link busy, and their ids would push out those that went ahead. */
 bool kv__window_has_spare(const struct kv_window *w, size_t bytes)
 {
-	return w->flying > 0 && STAILQ_EMPTY(&w->waiters) && fits(w, bytes);
+	return w->flying > 0 && w->flying <= COMMAND_SIZE_MAX && STAILQ_EMPTY(&w->waiters) &&
+	       fits(w, bytes);
 }
 
 /* Calls that wait for a lock or a majority leave the link idle, and must not hold up others. The

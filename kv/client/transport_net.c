@@ -400,7 +400,7 @@ static int send_call(struct transport_peer *p, const struct kv_request *q, struc
 	if (p->may_push && conn_of(p)) {
 		if (!p->pusher.is_welcome)
 			kv__pusher_ask(&p->pusher, conn_of(p), q, now_ns(p));
-		else if (q->push)
+		else if (q->push && now_ns(p) < u64_min(w->until_ns, w->deadline_ns))
 			return kv__pusher_call(&p->pusher, p->peer, q, w, reply);
 	}
 	return net_call_waiting(p->peer, q->type, q->parts, q->part_count, w, reply);

@@ -30,7 +30,7 @@ static const struct fs_options strict, cache_close = {.cache_close = true},
 				       cache_fsync = {.cache_fsync = true};
 
 static struct wire {
-	bool is_loopback, loses_pushes, is_narrow;
+	bool is_loopback, loses_pushes, loses_requests, is_narrow;
 	bool holds;   /* large requests wait before they leave */
 	bool is_full; /* for the second chunk only */
 	size_t held, questions, blocks, packed, plain;
@@ -83,6 +83,12 @@ static int held_call(struct kv_transport *t, const char *address, const struct k
 {
 	if (q->type == KV_PUSH)
 		return real.call_waiting(t, address, q, w, reply);
+	if (q->push && wire.loses_requests) {
+		wire.loses_requests = false;
+		w->until_ns = 0; /* long overdue */
+		CHECK_U64_EQ(w->overdue(w), 0);
+		return ERR_TIMEOUT;
+	}
 	w->until_ns = env_mono_ns(loop_env(f.loop)) + KVF_DEADLINE_NS;
 	if (q->push && wire.holds) {
 		wire.held++;
@@ -250,6 +256,14 @@ static void a_request_without_its_blocks_is_repeated_plain(void)
 	end(2);
 }
 
+static void a_lost_request_is_repeated_plain(void)
+{
+	begin(&strict, (struct wire){.loses_requests = true});
+	put(0);
+	check_sent(0, 0, 1);
+	end(1);
+}
+
 static void each_batch_travels_once(const struct fs_options *o, struct wire how)
 {
 	size_t batches = o->cache_fsync ? 3 : 2;
@@ -310,6 +324,7 @@ static void story(struct kvf *k)
 	the_first_large_write_is_pushed();
 	loopback_has_no_pushes();
 	a_request_without_its_blocks_is_repeated_plain();
+	a_lost_request_is_repeated_plain();
 	each_batch_travels_once(&cache_close, (struct wire){0});
 	each_batch_travels_once(&cache_fsync, (struct wire){0});
 	each_batch_travels_once(&cache_close, (struct wire){.is_narrow = true});

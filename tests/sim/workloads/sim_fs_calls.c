@@ -512,25 +512,35 @@ static void write_invited(struct fsim_worker *w)
 	write_file(w, fsim__open_file(w, ino, false));
 }
 
+/* Other calls keep emptying and extending the siblings. */
+static void make_small(struct fsim_worker *w, uint64_t dir, enum fsim_name name)
+{
+	uint64_t ino = look_up(w, dir, name), size = w->last->attr.size;
+
+	if (size > 0 && size < 2 * BLOCK_SIZE)
+		return;
+	if (ino)
+		take_name(w, CALL_UNLINK, &(struct fsim_aim){.dir = dir, .name = name});
+	make(w, CALL_MKNOD, dir, name);
+	if (w->last->has_attr)
+		write_file(w, fsim__open_file(w, w->last->attr.ino, false));
+}
+
 /* Reads the files of one directory in turn, so that the mount prefetches them. */
 static void visit_siblings(struct fsim_worker *w)
 {
 	uint64_t dir = pair[0], first = sim_below(FSIM_TREE_NAMES);
 
+	for (unsigned i = 0; i < FSIM_TREE_NAMES && fsim__goes_on(w->m); i++)
+		make_small(w, dir, (enum fsim_name)i);
 	fs_uncache(w->m->fs, dir);
 	for (unsigned i = 0; i < FSIM_TREE_NAMES && fsim__goes_on(w->m); i++) {
-		enum fsim_name name = (enum fsim_name)((first + i) % FSIM_TREE_NAMES);
-		uint64_t ino = look_up(w, dir, name);
-		bool is_empty = w->last->attr.size == 0;
+		uint64_t ino = look_up(w, dir, (enum fsim_name)((first + i) % FSIM_TREE_NAMES));
 		struct fsim_handle *h = ino ? fsim__open_file(w, ino, false) : NULL;
 
-		if (!ino) {
-			make(w, CALL_MKNOD, dir, name);
+		if (!h)
 			continue;
-		}
-		if (is_empty)
-			write_file(w, h);
-		else if (i >= 2 && sim_chance(300000))
+		if (i >= 2 && sim_chance(500000))
 			invite_writer(ino);
 		read_file(w, h);
 		fs_uncache(w->m->fs, ino);

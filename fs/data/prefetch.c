@@ -1,8 +1,11 @@
 /* Chooses and fetches the siblings of small files. PREFETCH.md has the states and invariants. */
 #include "fs/data/prefetch.h"
 
+#include <stdlib.h>
+
 #include "base/bytes.h"
 #include "base/u64.h"
+#include "fs/names/spread.h"
 
 #define FILES	      4096u /* direct-mapped */
 #define TOURS	      64u
@@ -14,7 +17,7 @@
 #define IN_ORDER_MIN  4u  /* steps; by chance, one read in 120 ends such a run */
 
 #define RECORD_BYTES	256ull		/* an inode with its keys, in a listing or beside blocks */
-#define DEBT_MAX	(768ull * 1024) /* the rest of 1 MiB is for names that a lease brings along */
+#define DEBT_MAX	(768ull * 1024) /* the rest of 1 MiB is for long names and their leases */
 #define BATCH_BYTES_MIN (128ull * 1024)
 
 _Static_assert((1 + FS_PREFETCH_SIZE_MAX / BLOCK_SIZE) * NAMES_MAX <= TXN_READS_MAX, "one request");
@@ -54,6 +57,7 @@ struct batch {
 	struct sibling {
 		fs_ino ino;
 		uint64_t data_id, size;
+		uint32_t group;
 	} files[NAMES_MAX];
 };
 
@@ -126,17 +130,28 @@ static bool is_wanted(struct fs *fs, fs_ino ino, const struct fs_inode *rec)
 	       !block_cache_get(&fs->cache, ino, rec->data_version, 0, &len);
 }
 
-/* False: the batch is full. An inode in another group has a status, and stays out. */
+/* A lease on an inode elsewhere also shows that its group answers, and that nobody claims it. */
+static bool listed_inode(struct fs *fs, fs_ino ino, struct txn_value ref, struct fs_inode *rec)
+{
+	struct fs_key k;
+
+	fs__key_inode(&k, ino);
+	if (ref.status == ERR_ELSEWHERE && fs->b.leased_value &&
+	    fs->b.leased_value(fs->b.ctx, fs__key_slice(&k), 0, &ref.value))
+		ref.status = 0;
+	return !ref.status && fs__inode_decode(ref.value, rec) == 0;
+}
+
+/* False: the batch is full. */
 static bool batch_add(struct batch *b, const struct txn_item *name)
 {
 	struct fs_prefetch *p = b->op.fs->prefetch;
 	struct fs_dentry d;
 	struct fs_inode rec;
-	struct fs_key k;
 	uint64_t bytes;
 
-	if (name->ref.status || fs__dentry_decode(name->value, &d) != 0 ||
-	    fs__inode_decode(name->ref.value, &rec) != 0 || !is_wanted(b->op.fs, d.ino, &rec))
+	if (fs__dentry_decode(name->value, &d) != 0 ||
+	    !listed_inode(b->op.fs, d.ino, name->ref, &rec) || !is_wanted(b->op.fs, d.ino, &rec))
 		return true;
 	bytes = rec.size + RECORD_BYTES;
 	if (b->count == NAMES_MAX || p->debt + bytes > DEBT_MAX ||
@@ -144,10 +159,8 @@ static bool batch_add(struct batch *b, const struct txn_item *name)
 		return false;
 	p->debt += bytes;
 	b->bytes += bytes;
-	b->files[b->count++] = (struct sibling){d.ino, rec.data_id, rec.size};
-	fs__key_inode(&k, d.ino);
-	txn_get(&b->op.m, fs__key_slice(&k));
-	fs__get_blocks(&b->op, rec.data_id, 0, (size_t)rec.size);
+	b->files[b->count++] =
+		(struct sibling){d.ino, rec.data_id, rec.size, fs__group_at(b->op.fs, fs__place(d.ino))};
 	return true;
 }
 
@@ -179,6 +192,7 @@ static int batch_list(struct batch *b, struct tour *t)
 	fs__op_begin(&op, b->op.fs);
 	txn_scan_ref(&op.m, fs__key_slice(&from), fs__key_slice(&to), t->names, 0, FS_KIND_INODE,
 		     (struct slice){0});
+	op.m.prefetch_bytes = (uint32_t)(t->names * RECORD_BYTES);
 	err = fs__op_exec(&op);
 	if (!err) {
 		uint64_t absent = t->names - u64_min(op.r.reads[0].item_count, t->names);
@@ -191,43 +205,80 @@ static int batch_list(struct batch *b, struct tour *t)
 }
 
 /* Each inode comes from the same state as its blocks, but the listing may be older. */
-static void batch_store(const struct batch *b)
+static void store_files(const struct fs_op *op, const struct sibling *first, const struct sibling *end)
 {
+	struct fs_prefetch *p = op->fs->prefetch;
 	uint32_t read = 0;
 
-	for (const struct sibling *s = b->files; s < b->files + b->count; s++) {
-		const struct txn_value *v = fs__op_value(&b->op, read++);
+	for (const struct sibling *s = first; s < end; s++) {
+		const struct txn_value *v = fs__op_value(op, read++);
 		struct fs_inode rec = {0};
 		bool same = !v->status && fs__inode_decode(v->value, &rec) == 0 &&
 			    rec.data_id == s->data_id;
+		uint64_t bytes = 0;
 
 		for (uint64_t block = 0; block * BLOCK_SIZE < s->size; block++) {
-			v = fs__op_value(&b->op, read++);
+			v = fs__op_value(op, read++);
+			bytes += v->value.len;
 			if (same && !v->status)
-				block_cache_put(&b->op.fs->cache, s->ino, rec.data_version, block,
+				block_cache_put(&op->fs->cache, s->ino, rec.data_version, block,
 						v->value);
 		}
+		if (bytes > s->size)
+			p->debt = u64_min(p->debt + bytes - s->size, DEBT_MAX);
 	}
-	CHECK(read == b->op.m.read_count);
+	CHECK(read == op->m.read_count);
 }
 
-/* After an error, each read asks for itself. */
+static int fetch_files(struct fs_op *op, const struct sibling *first, const struct sibling *end)
+{
+	uint32_t rescues = op->fs->rescues;
+	struct fs_key k;
+	int err;
+
+	fs__op_reset(op);
+	op->m.prefetch_bytes = 0;
+	for (const struct sibling *s = first; s < end; s++) {
+		if (fs_is_claimed(op->fs, s->ino)) /* since the listing */
+			return 0;
+		fs__key_inode(&k, s->ino);
+		txn_get(&op->m, fs__key_slice(&k));
+		fs__get_blocks(op, s->data_id, 0, (size_t)s->size);
+		op->m.prefetch_bytes += (uint32_t)(s->size + RECORD_BYTES);
+	}
+	err = fs__op_exec(op);
+	if (!err && rescues == op->fs->rescues) /* versions recur after a rescue */
+		store_files(op, first, end);
+	return err;
+}
+
+static int by_group(const void *left, const void *right)
+{
+	const struct sibling *a = left, *b = right;
+
+	if (a->group != b->group)
+		return a->group < b->group ? -1 : 1;
+	return (a->ino > b->ino) - (a->ino < b->ino);
+}
+
+/* A request over several groups would fetch everything twice. After an error, each read asks for
+ * itself. */
 static void batch_fetch(struct batch *b, struct tour *t)
 {
 	struct fs *fs = b->op.fs;
-	uint32_t rescues = fs->rescues;
-	int err;
+	int err = 0;
 
+	qsort(b->files, b->count, sizeof(b->files[0]), by_group);
 	t->asked_to = t->next;
 	t->asked_ns = env_mono_ns(fs->b.env);
-	err = fs__op_exec(&b->op);
+	for (uint32_t first = 0, end = 0; !err && first < b->count; first = end) {
+		while (end < b->count && b->files[end].group == b->files[first].group)
+			end++;
+		err = fetch_files(&b->op, b->files + first, b->files + end);
+	}
 	t->asked_to = 0;
-	if (err)
-		return;
 	fs->prefetch->link_bytes =
-		b->bytes * FS_PREFETCH_WAIT_NS / (env_mono_ns(fs->b.env) - t->asked_ns + 1);
-	if (rescues == fs->rescues) /* versions recur after a rescue */
-		batch_store(b);
+		err ? 0 : b->bytes * FS_PREFETCH_WAIT_NS / (env_mono_ns(fs->b.env) - t->asked_ns + 1);
 }
 
 static void batch_main(struct fs *fs, struct fs_task *task)
@@ -326,6 +377,12 @@ void fs__prefetch_note_read(const struct fs_file *f, uint64_t offset, size_t len
 	if (!t)
 		return;
 	t->hits += hit;
+	/* The lookup of a spread file may just have leased siblings that the tour has passed. */
+	if (!hit && !t->busy && t->steps >= IN_ORDER_MIN &&
+	    fs__group_at(fs, fs__place(file->ino)) != fs__group_at(fs, fs__place(file->dir))) {
+		t->next = t->listed = 0;
+		t->end = UINT64_MAX;
+	}
 	if (hit && t->fetched > t->hits + t->files / 2)
 		return;
 	/* Without a lease, each read needs a request anyway. */

@@ -11,8 +11,7 @@
 
 static inline bool fs__is_small_file(const struct fs_inode *rec)
 {
-	return rec->type == FS_T_FILE && rec->size > 0 && rec->size <= FS_PREFETCH_SIZE_MAX &&
-	       !rec->holes;
+	return rec->type == FS_T_FILE && rec->size > 0 && rec->size <= FS_PREFETCH_SIZE_MAX;
 }
 
 void fs__prefetch_note_lookup(struct fs *fs, const struct fs_name *n, const struct fs_inode *rec);

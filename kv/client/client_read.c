@@ -22,6 +22,8 @@ size_t kv__reply_bytes(const struct kv_client *c, const struct txn_mini *m, uint
 {
 	size_t blocks = 0;
 
+	if (m->prefetch_bytes)
+		return m->prefetch_bytes;
 	for (uint32_t i = 0; i < m->read_count; i++)
 		blocks += m->reads[i].kind == TXN_GET && txn_key_is_block(m->reads[i].key) &&
 			  kv_layout_group_of(&c->layout, m->reads[i].key) == group;

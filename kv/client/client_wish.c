@@ -32,14 +32,14 @@ static void wish_key(struct known *k, uint32_t group, struct slice key, struct b
 	kv_wish_encode(out, &(struct kv_wish){.key = key});
 }
 
-static void wish_range(struct known *k, uint32_t group, const struct txn_read *r, struct buf *out)
+static void wish_range(struct known *k, uint32_t group, const struct txn_read *r, uint32_t limit,
+		       struct buf *out)
 {
 	struct known_gap gap;
 
 	(void)known_gap(k, group, r->key, &gap);
 	if (gap.keys < KEYS_MAX)
-		kv_wish_encode(out, &(struct kv_wish){
-					    .key = r->key, .to = r->to, .limit = KV_WISH_KEYS_MAX});
+		kv_wish_encode(out, &(struct kv_wish){.key = r->key, .to = r->to, .limit = limit});
 }
 
 bool kv__wishes(struct known *k, uint32_t group, const struct txn_mini *m, struct buf *out)
@@ -49,13 +49,14 @@ bool kv__wishes(struct known *k, uint32_t group, const struct txn_mini *m, struc
 
 	for (uint32_t i = 0; i < m->read_count; i++) {
 		const struct txn_read *r = &m->reads[i];
+		bool is_exact = m->prefetch_bytes && r->limit < KV_WISH_KEYS_MAX;
 
 		if (out->len + 2 * WISH_SIZE_MAX > KV_WISHES_SIZE_MAX)
 			break;
 		if (r->kind == TXN_GET && kv_lease_key(r->key, &object))
 			wish_key(k, group, r->key, out);
 		else if (kv_lease_range(r->key, r->to, &object))
-			wish_range(k, group, r, out);
+			wish_range(k, group, r, is_exact ? r->limit : KV_WISH_KEYS_MAX, out);
 		else
 			continue;
 		any = true;

@@ -45,7 +45,10 @@ static int count_exec(struct txn_executor *x, const struct txn_mini *m, struct t
 		blocks += txn_key_is_block(m->reads[i].key);
 		w.listings += m->reads[i].kind == TXN_SCAN_REF;
 	}
-	is_batch = blocks > 0 && m->read_count - blocks > 1;
+	is_batch = blocks > 0 && m->prefetch_bytes;
+	for (uint32_t i = 1; is_batch && i < m->read_count; i++)
+		CHECK_U64_EQ(fsx_group_of(w.reader->x, m->reads[i].key),
+			     fsx_group_of(w.reader->x, m->reads[0].key));
 	w.requests += blocks > 0;
 	w.batches += is_batch;
 	err = is_batch && w.before_batch ? w.before_batch() : 0;
@@ -238,6 +241,35 @@ FSC_CASE(a_tour_stops_if_it_finds_nothing_to_fetch)
 	CHECK_TRUE(w.listings >= 3 && w.listings <= 4);
 }
 
+static bool leased_value(void *ctx, struct slice key, uint64_t span_ns, struct slice *value)
+{
+	(void)ctx;
+	(void)span_ns;
+	*value = buf_slice(&fsx_find(w.reader->x, key)->value);
+	return true;
+}
+
+FSC_CASE(leased_files_of_other_groups_come_group_by_group)
+{
+	fs_ino dir = fsc_mkdir(m, FS_ROOT_INO, "links");
+
+	begin(m);
+	for (unsigned i = 0; i < 10; i++)
+		add_dir(15, 1000);
+	for (struct file *f = w.files; f < w.files + w.count; f++) {
+		snprintf(f->name, sizeof(f->name), "%u", (unsigned)(f - w.files));
+		CHECK_OK(fsc_link(m, f->ino, dir, f->name));
+	}
+	w.count = 0;
+	CHECK_OK(fs_readdir(m->fs, dir, 2, false, note_file, &dir));
+	for (unsigned i = 0; i < w.count; i++)
+		rewrite(m, &w.files[i], 1000);
+	read_files(0, 8, 1);
+	w.reader->fs->b.leased_value = leased_value; /* after the tour has passed all names */
+	read_files(8, 142, 1);
+	CHECK_TRUE(w.batches > w.listings && w.requests <= 40);
+}
+
 FSC_CASE(a_change_between_open_and_read_shows)
 {
 	static const size_t sizes[] = {1000, 10, 2000, FS_PREFETCH_SIZE_MAX + 1};
@@ -285,6 +317,21 @@ FSC_CASE(changes_between_listing_and_batch_show)
 	read_files(0, 7, 1);
 	CHECK_TRUE(!w.before_batch);
 	CHECK_OK(fs__reap_blocks(m->fs, w.files[4].ino));
+}
+
+FSC_CASE(absent_and_short_blocks_read_as_zeros)
+{
+	begin(m);
+	add_dir(8, 1000);
+	for (struct file *f = &w.files[3]; f < &w.files[5]; f++) {
+		struct fs_attr a = {.size = f == &w.files[3] ? 2000 : FS_PREFETCH_SIZE_MAX};
+
+		f->value = UINT8_MAX;
+		rewrite(m, f, 1000);
+		f->size = a.size;
+		CHECK_OK(fs_setattr(m->fs, f->ino, FS_SET_SIZE, &a, &a));
+	}
+	read_files(0, 8, 1);
 }
 
 static void rescue(void)
@@ -394,8 +441,10 @@ static const struct check_test tests[] = {
 	CHECK_TEST(few_reads_fetch_at_most_twice_their_bytes_and_one_mib),
 	CHECK_TEST(a_tour_stops_while_under_half_is_read),
 	CHECK_TEST(a_tour_stops_if_it_finds_nothing_to_fetch),
+	CHECK_TEST(leased_files_of_other_groups_come_group_by_group),
 	CHECK_TEST(a_change_between_open_and_read_shows),
 	CHECK_TEST(changes_between_listing_and_batch_show),
+	CHECK_TEST(absent_and_short_blocks_read_as_zeros),
 	CHECK_TEST(a_rescue_voids_a_batch_under_way),
 	CHECK_TEST(a_failed_batch_fails_no_read),
 	CHECK_TEST(a_stuck_batch_delays_reads_once_and_no_unmount),

@@ -6,7 +6,7 @@
 at_most() { [ "$1" -le "$2" ] || die "$1 $3, more than $2"; }
 fresh_mount() { # fresh_mount OPTIONS
 	unmount_quietly "$MNT2"
-	MOUNT_OPTIONS=$1 second_mount
+	EP=$(store_endpoints) MOUNT_OPTIONS=$1 second_mount
 }
 # Sets `reads`. A lease that lapses on a busy machine costs a read, so the cases leave a margin.
 archive() { # archive TAR_ARGUMENT...
@@ -16,16 +16,34 @@ archive() { # archive TAR_ARGUMENT...
 	echo "$reads reads"
 	tar -df "$T/read.tar" -C "$T/tree"
 }
+kernel_requests() { # to MNT, without those that no caller waits for
+	curl -sf "http://$("$PAXFS" local status --data "$T/data" -o json | jq -r '.[-1].metrics')/metrics" |
+		awk '/^paxfs_fs_calls_total/ && !/"(forget|release)"/ { sum += $2 } END { print sum }'
+}
+store_requests() { echo $(($(mount_figure "$MNT" reads) + $(mount_figure "$MNT" writes))); }
+costs() { # costs KERNEL_REQUESTS STORE_REQUESTS COMMAND...
+	local store kernel
+	store=$(store_requests)
+	kernel=$(kernel_requests)
+	"${@:3}"
+	kernel=$(($(kernel_requests) - kernel))
+	store=$(($(store_requests) - store))
+	echo "$3: $kernel requests of the kernel, $store to the store"
+	[ "$kernel" -ge 100 ]
+	at_most "$kernel" "$1" "requests of the kernel"
+	at_most "$store" "$2" "requests to the store"
+}
 
 test_start() {
 	local dir
-	store_up 3 2
+	MOUNT_OPTIONS=cache=fsync store_up 3 2
 	"$PAXFS" balance --off # leases end when it moves a leader
 	for dir in "$T"/tree/{1..3}; do
 		mkdir -p "$dir"
 		head -c 400K /dev/urandom | split -b 4K - "$dir/"
 	done
 	cp -a "$T/tree" "$MNT"
+	sync "$MNT/tree"
 }
 test_a_cold_tar_fetches_files_together() {
 	local options
@@ -45,6 +63,16 @@ test_no_read_ahead_fetches_each_file_alone() {
 	archive 1
 	[ "$reads" -ge 100 ]
 }
+test_two_files_lease_few_names_of_a_large_directory() {
+	local names
+	mkdir "$MNT/large"
+	head -c 500 /dev/zero | split -b 1 - "$MNT/large/"
+	mapfile -t names < <(find "$MNT/large" -type f -printf 'large/%f\n')
+	fresh_mount lease
+	env -C "$MNT2" cat "${names[@]:200:2}" >/dev/null
+	cat "$MNT2/${names[202]}" >/dev/null # waits for the batch
+	at_most "$(mount_figure "$MNT2" leased)" 300 "leased inodes"
+}
 test_a_prefetched_file_shows_a_later_write() {
 	local names name
 	fresh_mount lease
@@ -56,5 +84,12 @@ test_a_prefetched_file_shows_a_later_write() {
 		touch -r "$T/tree/$name" "$MNT/tree/$name"
 		cmp "$T/new" "$MNT2/tree/$name"
 	done
+}
+# One more request for each of the 100 files, or one wait for the store, exceeds a limit.
+test_unpacking_and_deleting_return_from_memory() {
+	tar -cf "$T/flat.tar" -C "$T/tree/2" .
+	mkdir "$MNT/flat"
+	costs 1320 90 tar -xf "$T/flat.tar" -C "$MNT/flat" --strip-components=1
+	costs 490 90 rm -rf "$MNT/flat"
 }
 run_tests

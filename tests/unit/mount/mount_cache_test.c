@@ -682,6 +682,21 @@ static void a_late_renewal_costs_no_notices(void)
 	play(stat_under_a_short_lease, 0);
 }
 
+static void fill_a_directory(void)
+{
+	for (unsigned i = 0; i < 100; i++) {
+		change(ROOT, ROOT);
+		stat_each_ms(&m.callers[0], 5);
+	}
+	call_chmod(&m.callers[0], ROOT);
+	demand(mt.attrs.backoff[1].waits == 0, "tar waits for the timeout of its directory");
+}
+
+static void a_changing_directory_costs_no_wait(void)
+{
+	play(fill_a_directory, 0);
+}
+
 static void stat_beside(fiber_fn *other)
 {
 	struct fiber_group group = {0};
@@ -775,6 +790,7 @@ static const struct check_test tests[] = {
 	TEST(kept_names_cost_a_busy_caller_no_look),
 	TEST(a_warm_open_takes_two_requests),
 	TEST(a_late_renewal_costs_no_notices),
+	TEST(a_changing_directory_costs_no_wait),
 	TEST(a_late_chmod_displaces_no_kept_attributes),
 	TEST(a_late_answer_revives_no_timeout),
 	TEST(ignored_answers_prove_nothing),

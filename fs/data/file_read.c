@@ -3,7 +3,7 @@
 #include "base/u64.h"
 #include "fs/hold/hold.h"
 #include "fs/pending/pending.h"
-#include "fs/data/prefetch.h"
+#include "fs/data/fs_prefetch.h"
 #include "fs/data/read_ahead.h"
 
 #define READ_SIZE_MAX  WRITE_SIZE_MAX

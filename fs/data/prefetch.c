@@ -1,5 +1,5 @@
 /* Chooses and fetches the siblings of small files. PREFETCH.md has the states and invariants. */
-#include "fs/data/prefetch.h"
+#include "fs/data/fs_prefetch.h"
 
 #include <stdlib.h>
 

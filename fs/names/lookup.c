@@ -1,5 +1,5 @@
 /* From a name to an inode. */
-#include "fs/data/prefetch.h"
+#include "fs/data/fs_prefetch.h"
 #include "fs/hold/hold.h"
 #include "fs/names/spread.h"
 #include "fs/pending/pending.h"

@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "base/u64.h"
-#include "fs/data/prefetch.h"
+#include "fs/data/fs_prefetch.h"
 #include "tests/lib/fs_claiming.h"
 
 #define MIB	  (1024ull * 1024)

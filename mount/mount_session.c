@@ -32,6 +32,7 @@
 #include "mount/mount_refusal.h"
 #include "mount/mount_type.h"
 #include "mount/views/mount_views.h"
+#include "net/offload.h"
 
 #ifndef PR_SET_IO_FLUSHER
 #define PR_SET_IO_FLUSHER 57
@@ -372,6 +373,8 @@ static int start(struct mount *mt)
 		mount__views_new(mt);
 		err = kv_transport_net_new(mt->loop, &mt->transport);
 	}
+	if (!err && mt->several_cpus)
+		err = net_use_workers(mt->loop);
 	if (!err)
 		err = loop_async_new(mt->loop, on_stop, mt, &mt->stop_async);
 	if (!err && mt->handle_signals) {

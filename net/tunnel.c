@@ -246,18 +246,19 @@ static void start_decrypt(struct tunnel *t, struct slice in)
 	pause_for_job(t);
 }
 
-static int decrypt_here(struct tunnel *t, struct slice in, inbox_take_fn *take, void *ctx)
+/* Leaves in *@in what is for a worker. */
+static int decrypt_here(struct tunnel *t, struct slice *in, inbox_take_fn *take, void *ctx)
 {
 	int err = 0;
 
 	rest_later(t);
-	while (!err && (in.len > 0 || tls_has_more(t->tls))) {
+	while (!err && (tls_has_more(t->tls) || (in->len > 0 && in->len >= bytes_to_offload(t)))) {
 		uint8_t *at;
 		size_t room;
 		long n = inbox_room(&t->in, t->hub, &at, &room);
 
 		if (n == 0)
-			n = tls_read(t->tls, &in, at, room);
+			n = tls_read(t->tls, in, at, room);
 		if (n < 0)
 			return (int)n;
 		t->in.buf.len += (size_t)n;
@@ -268,7 +269,8 @@ static int decrypt_here(struct tunnel *t, struct slice in, inbox_take_fn *take, 
 
 long tunnel_receive(struct tunnel *t, struct slice in, size_t *want, inbox_take_fn *take, void *ctx)
 {
-	int err = 0;
+	struct slice rest = in;
+	int err;
 
 	*want = bytes_to_offload(t);
 	if (in.len < *want)
@@ -277,9 +279,11 @@ long tunnel_receive(struct tunnel *t, struct slice in, size_t *want, inbox_take_
 		pause_for_job(t);
 		return 0;
 	}
-	if (*want)
+	if (*want) {
 		start_decrypt(t, in);
-	else
-		err = decrypt_here(t, in, take, ctx);
-	return err ? err : (long)in.len;
+		return (long)in.len;
+	}
+	err = decrypt_here(t, &rest, take, ctx);
+	*want = bytes_to_offload(t);
+	return err ? err : (long)(in.len - rest.len);
 }

@@ -13,6 +13,14 @@
 
 _Static_assert(BLOCK_SIZE > UINT8_MAX && BLOCK_SIZE <= UINT16_MAX, "a block is encoded as bin 16");
 
+/* Each hop awaits a whole frame. On a fast link, the CPU time of small frames weighs more. */
+uint32_t kv_frame_blocks(uint64_t bytes)
+{
+	uint64_t blocks = 1 + bytes / BLOCK_SIZE;
+
+	return blocks < KV_FRAME_BLOCKS_MAX / 2 ? (uint32_t)blocks : KV_FRAME_BLOCKS_MAX;
+}
+
 void kv_push_head(uint8_t out[KV_PUSH_HEAD_SIZE], const struct kv_push *p)
 {
 	be32_put(out, p->group);

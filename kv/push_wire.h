@@ -18,6 +18,11 @@
 #define KV_PUSH_BYTES_MIN  (4u * BLOCK_SIZE) /* a smaller request travels plain */
 #define KV_PUSH_IDS_KEPT   256u		     /* a request may name so many of the latest ids */
 
+#define KV_FRAME_BLOCKS_MAX 8u /* that senders use; net_send() would copy more parts */
+
+/* The blocks of a frame, for a link that carries @bytes in a few milliseconds. */
+uint32_t kv_frame_blocks(uint64_t bytes);
+
 struct kv_push {
 	uint32_t group;
 	uint64_t first;	     /* the other ids follow it. Above 0 and all earlier ids of the connection */

@@ -54,7 +54,7 @@ int stream_make_room(struct stream *s, size_t size); /* for several of those cal
 
 /* After stream_make_room for all @parts: writes at once what the socket takes, behind the bytes
  * that wait, and copies only the rest. */
-#define STREAM_PARTS_MAX 8u
+#define STREAM_PARTS_MAX 10u
 void stream_write(struct stream *s, const struct slice *parts, unsigned n);
 
 /* Takes the memory of @b, whose bytes leave behind those that wait. From now on, the hub's workers

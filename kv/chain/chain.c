@@ -23,6 +23,7 @@ static void on_turn(struct env_timer *t)
 		chain__calls_turn(ch);
 	if (!TAILQ_EMPTY(&ch->calls))
 		chain__wake_by(ch, ch->calls_due_ns);
+	kv_chain_drop_entry(ch);
 	chain__expire(ch);
 }
 
@@ -52,6 +53,7 @@ void kv_chain_free(struct kv_chain *ch)
 
 	if (!ch)
 		return;
+	kv_chain_drop_entry(ch);
 	chain__calls_drop(ch, 0);
 	chain__clients_free(ch);
 	while (!TAILQ_EMPTY(&ch->batches))

@@ -70,9 +70,11 @@ struct kv_chain_message {
 	uint32_t to, group;
 	uint8_t type;
 	struct slice parts[2];
+	struct counted *memory; /* holds parts[1]; the chain may take a reference. May be NULL */
 };
 /* May turn the KV_PAXOS @m into a KV_NODE_PACKED, whose bytes live until the next such call. */
 void kv_chain_pack(struct kv_chain *ch, struct kv_chain_message *m);
+void kv_chain_drop_entry(struct kv_chain *ch); /* its reference to `memory`, as each turn does */
 bool kv_chain_holds(struct kv_chain *ch, const struct kv_chain_message *m); /* false: send it now */
 
 /* ---- figures ---- */

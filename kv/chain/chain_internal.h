@@ -35,6 +35,9 @@ struct chain_block {
 	bool is_signed;	       /* it is in `signatures` */
 	bool is_own, is_spent; /* this node gave its id; README.md, "Limits" */
 	uint32_t signature;
+	uint32_t crc;	     /* once a message has named it here */
+	const uint8_t *twin; /* equal bytes in the chain's `entry`, */
+	uint64_t twin_entry; /* while this is its `entry_count` */
 	struct chain_copy copies[CHAIN_COPIES_MAX];
 	UT_hash_handle hh, by_signature;
 };
@@ -82,6 +85,8 @@ struct kv_chain {
 	SLIST_HEAD(, chain_link) links;
 	struct chain_link *link_of[NODES_MAX];
 	struct buf packed;
+	struct counted *entry; /* of the last packed message, until the next turn */
+	uint64_t entry_count;
 
 	struct chain_client *clients;
 	TAILQ_HEAD(, chain_call) calls; /* the oldest first */

@@ -18,8 +18,6 @@
 #define RECENT_NS	(100 * NS_PER_MS) /* `recent_bytes` is the throughput of this time */
 #define UNSENT_SHARE	8u		  /* of that, the connection takes one part in so many, */
 #define FRAME_SHARE	16u		  /* and so does a frame, beyond its first block */
-#define FRAME_BLOCKS	8u		  /* at most: each hop awaits the whole frame */
-#define FRAME_PARTS	7u		  /* net_send() would copy more */
 #define RETRY_NS_MIN	(NS_PER_MS / 5)	  /* of a full connection */
 #define RETRY_NS_MAX	(20 * NS_PER_MS)
 #define HAVE_NS		(20 * NS_PER_MS)
@@ -164,16 +162,14 @@ static void put_head(const struct kv_chain *ch, const struct chain_copy *first,
 
 static void send_frame(struct kv_chain *ch, struct chain_link *l)
 {
-	uint64_t most = u64_min(1 + l->recent_bytes / FRAME_SHARE / BLOCK_SIZE, FRAME_BLOCKS);
+	uint64_t most = kv_frame_blocks(l->recent_bytes / FRAME_SHARE);
 	const struct chain_copy first = *TAILQ_FIRST(&l->queue);
 	uint8_t head[HEAD_SIZE];
-	struct slice parts[FRAME_PARTS] = {{head, sizeof(head)}};
+	struct slice parts[1 + KV_FRAME_BLOCKS_MAX] = {{head, sizeof(head)}};
 	uint32_t count = 0, last = 0;
 
 	put_head(ch, &first, head);
-	for (; count < most && last + 1 < FRAME_PARTS &&
-	       shares_frame(&first, count, TAILQ_FIRST(&l->queue));
-	     count++) {
+	for (; count < most && shares_frame(&first, count, TAILQ_FIRST(&l->queue)); count++) {
 		struct chain_block *b = TAILQ_FIRST(&l->queue)->block;
 
 		if (last == 0 || parts[last].p + parts[last].len != b->bytes)

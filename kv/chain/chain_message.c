@@ -1,6 +1,8 @@
 /* Paxos messages that name their blocks (README.md, "Messages").
  *
- *   KV_NODE_PACKED  CRC32C of the KV_PAXOS be32 | its pieces
+ *   KV_NODE_PACKED  checksum be32 | the pieces of a KV_PAXOS
+ *
+ * The checksum is the CRC32C of the named blocks' CRC32Cs, each be32. The frame's covers the rest.
  */
 #include "base/bytes.h"
 #include "base/check.h"
@@ -28,12 +30,39 @@ static struct slice pieces_of(struct slice packed)
 	return slice_of(packed.p + CRC_SIZE, packed.len - CRC_SIZE);
 }
 
+static uint32_t add_crc(uint32_t checksum, uint32_t crc)
+{
+	uint8_t bytes[CRC_SIZE];
+
+	be32_put(bytes, crc);
+	return crc32c(checksum, bytes, sizeof(bytes));
+}
+
 /* ---- packing ---- */
+
+/* An entry goes to each follower. While its bytes cannot change, one comparison serves them all. */
+static void keep_entry(struct kv_chain *ch, struct counted *memory)
+{
+	if (ch->entry == memory)
+		return;
+	counted_unref(ch->entry);
+	ch->entry = memory ? counted_ref(memory) : NULL;
+	ch->entry_count++;
+	if (memory)
+		chain__wake_by(ch, chain__now(ch) + HOLD_NS);
+}
+
+void kv_chain_drop_entry(struct kv_chain *ch)
+{
+	keep_entry(ch, NULL);
+}
 
 struct packer {
 	struct kv_chain *chain;
 	const struct chain_link *link;
 	struct slice part;
+	bool is_kept; /* `part` lies in the chain's `entry` */
+	uint32_t checksum;
 };
 
 static struct chain_block *known_block(const struct packer *p, const uint8_t *bytes)
@@ -45,9 +74,20 @@ static struct chain_block *known_block(const struct packer *p, const uint8_t *by
 
 static uint64_t name_block(void *packer, const uint8_t *bytes)
 {
-	const struct chain_block *b = known_block(packer, bytes);
+	struct packer *p = packer;
+	struct chain_block *b = known_block(p, bytes);
 
-	return b && memcmp(b->bytes, bytes, BLOCK_SIZE) == 0 ? b->id : 0;
+	if (!b)
+		return 0;
+	if (b->twin != bytes || b->twin_entry != p->chain->entry_count) {
+		if (memcmp(b->bytes, bytes, BLOCK_SIZE) != 0)
+			return 0;
+		b->crc = crc32c(0, bytes, BLOCK_SIZE);
+		b->twin = p->is_kept ? bytes : NULL;
+		b->twin_entry = p->chain->entry_count;
+	}
+	p->checksum = add_crc(p->checksum, b->crc);
+	return b->id;
 }
 
 /* Spares other messages a copy. */
@@ -65,22 +105,22 @@ static bool has_known_block(struct packer *p, struct slice part)
 void kv_chain_pack(struct kv_chain *ch, struct kv_chain_message *m)
 {
 	struct packer p = {.chain = ch, .link = ch->link_of[m->to]};
-	uint32_t crc = 0;
 
 	CHECK(m->type == KV_PAXOS);
 	if (!ch->signatures || !p.link ||
 	    (!has_known_block(&p, m->parts[0]) && !has_known_block(&p, m->parts[1])))
 		return;
+	keep_entry(ch, m->memory);
 	buf_reset(&ch->packed);
 	buf_add_zeros(&ch->packed, CRC_SIZE);
 	for (unsigned i = 0; i < 2; i++) {
 		p.part = m->parts[i];
-		crc = crc32c(crc, p.part.p, p.part.len);
+		p.is_kept = i == 1 && m->memory;
 		(void)kv_pack(p.part, name_block, &p, &ch->packed);
 	}
 	if (!buf_ok(&ch->packed))
 		return;
-	be32_put(ch->packed.data, crc);
+	be32_put(ch->packed.data, p.checksum);
 	m->type = KV_NODE_PACKED;
 	m->parts[0] = buf_slice(&ch->packed);
 	m->parts[1] = (struct slice){0};
@@ -220,6 +260,21 @@ static void drop_blocks(struct kv_chain *ch, struct slice pieces)
 		chain__batch_free(ch, b->batch);
 }
 
+static uint32_t checksum_of(struct slice pieces, const uint8_t *restored)
+{
+	struct kv_piece piece;
+	uint32_t checksum = 0;
+
+	while (kv_piece_next(&pieces, &piece)) {
+		restored += piece.bytes.len;
+		if (piece.id == 0)
+			continue;
+		checksum = add_crc(checksum, crc32c(0, restored, BLOCK_SIZE));
+		restored += BLOCK_SIZE;
+	}
+	return checksum;
+}
+
 int chain__hear_packed(struct kv_chain *ch, uint32_t from, const struct kv_chain_frame *f)
 {
 	struct kv_chain_frame plain = {.conn = f->conn, .type = KV_PAXOS};
@@ -236,7 +291,7 @@ int chain__hear_packed(struct kv_chain *ch, uint32_t from, const struct kv_chain
 		return 0;
 	}
 	plain.body = buf_slice(&plain.memory->buf);
-	if (crc32c(0, plain.body.p, plain.body.len) == be32_get(f->body.p)) {
+	if (checksum_of(pieces, plain.body.p) == be32_get(f->body.p)) {
 		chain__sign(ch, pieces, plain.body);
 		ch->io->deliver(ch->ctx, &plain);
 	} else {

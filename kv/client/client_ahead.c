@@ -6,7 +6,8 @@
 #include "kv/client/client_internal.h"
 #include "kv/client/pusher.h"
 
-#define FRAMES_PER_WINDOW 128u /* so a frame takes the link for about 4 ms */
+#define FRAME_NS	  (4 * NS_PER_MS) /* on the link */
+#define FRAMES_PER_WINDOW 128u		  /* which gives about the same */
 
 struct kv_ahead {
 	struct kv_client *client; /* NULL once it has left the list */
@@ -16,9 +17,14 @@ struct kv_ahead {
 
 uint32_t kv__frame_blocks(const struct kv_client *c)
 {
-	uint64_t blocks = 1 + c->window.done / FRAMES_PER_WINDOW / BLOCK_SIZE;
+	return kv_frame_blocks(u64_max(c->window.done / FRAMES_PER_WINDOW, c->frame_bytes));
+}
 
-	return (uint32_t)u64_min(blocks, KV_FRAME_BLOCKS_MAX);
+/* The window needs half a second to show a fast link, and forgets it in each pause. */
+void kv__note_pushed(struct kv_client *c, size_t bytes, uint64_t took_ns)
+{
+	c->has_pushed = true;
+	c->frame_bytes = bytes * FRAME_NS / (took_ns + FRAME_NS);
 }
 
 static void push_first(struct env_timer *timer)

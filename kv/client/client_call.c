@@ -290,6 +290,7 @@ static int call_node(struct attempt *a, uint8_t type, struct slice request, stru
 	size_t len = request.len + a->rest[0].len + a->rest[1].len;
 	struct kv_request q = {.type = type, .parts = parts, .part_count = 4, .urgent = a->urgent};
 	const struct kv_push_plan plan = {a->group, kv__frame_blocks(a->c), a->ahead};
+	uint64_t begin_ns = a->pushes ? env_mono_ns(env) : 0;
 	int err;
 
 	if (!known)
@@ -311,7 +312,8 @@ static int call_node(struct attempt *a, uint8_t type, struct slice request, stru
 	a->c->stats.calls++;
 	err = buf_ok(&head) ? transmit(a, address, &q, reply) : ERR_NOMEM;
 	buf_release(&head);
-	a->c->has_pushed |= a->wait.pushed_bytes > 0;
+	if (q.push && a->wait.pushed_bytes > 0)
+		kv__note_pushed(a->c, a->wait.pushed_bytes, env_mono_ns(env) - begin_ns);
 	if (!err) {
 		a->c->heard_ns[a->node % NODES_MAX] = env_mono_ns(env);
 		a->c->suspect_ns[a->node % NODES_MAX] = 0;

@@ -106,6 +106,7 @@ struct kv_client {
 	void *session_ctx;
 	struct fiber_group background; /* fibers of this client that nobody waits for, but close */
 	struct kv_client_stats stats;
+	uint64_t frame_bytes; /* of pushes, by the speed of the last pushed request */
 	bool has_pushed; /* a request; until then, it ignores announcements */
 };
 
@@ -201,6 +202,7 @@ struct slice kv__home_of(const struct txn_mini *m); /* the key whose group coord
 
 /* ---- client_ahead.c: none of these blocks ---- */
 uint32_t kv__frame_blocks(const struct kv_client *c); /* for a push at the present throughput */
+void kv__note_pushed(struct kv_client *c, size_t bytes, uint64_t took_ns); /* after a request */
 void kv__ahead_soon(struct kv_client *c); /* pushes the first announced batch, if there is space */
 /* The announced blocks of @m, only once; or NULL. Borrowed while @m runs. */
 struct kv_blocks *kv__ahead_take(struct kv_client *c, const struct txn_mini *m);

@@ -7,7 +7,6 @@
 #include "net/net.h"
 
 #define KV_REQUEST_BLOCKS_MAX (COMMAND_SIZE_MAX / BLOCK_SIZE)
-#define KV_FRAME_BLOCKS_MAX   6u /* net_send would copy a frame of more parts */
 
 struct kv_blocks {
 	const uint8_t *at[KV_REQUEST_BLOCKS_MAX]; /* borrowed */

@@ -79,6 +79,8 @@ static void close_all(struct kv_node *n)
 	kv__file_check_free(n);
 	write_peers(n);
 	kv__peers_free(n);
+	if (n->chain) /* an entry may hold cells */
+		kv_chain_drop_entry(n->chain);
 	kv__groups_free(n);
 	/* After a failed start, the replay has got no late cells. The next one will. */
 	if (n->engine && engine_unflushed_bytes(n->engine) > 0 &&

@@ -116,7 +116,7 @@ static void io_send(void *ctx, uint32_t node, uint8_t type, const struct slice *
 void cw_send_message(uint32_t from, uint32_t to, uint32_t group, struct slice body)
 {
 	struct kv_chain_message m = {
-		to, group, KV_PAXOS, {{body.p, 1}, {body.p + 1, body.len - 1}}};
+		to, group, KV_PAXOS, {{body.p, 1}, {body.p + 1, body.len - 1}}, NULL};
 	struct cw_host *h = &cw.hosts[from];
 
 	cw.hosts[to].offered_ns = cw.now_ns;

@@ -293,6 +293,33 @@ static void a_similar_block_is_not_named(void)
 	CHECK_INT_EQ(leader->bytes_out / BLOCK_SIZE, BLOCKS + 1);
 }
 
+static size_t blocks_inline(struct counted *entry, uint32_t to)
+{
+	struct kv_chain_message m = {.to = to, .group = 1, .type = KV_PAXOS, .memory = entry};
+
+	m.parts[1] = buf_slice(&entry->buf);
+	kv_chain_pack(leader->chain, &m);
+	CHECK_INT_EQ(m.type, KV_NODE_PACKED);
+	return m.parts[0].len / BLOCK_SIZE;
+}
+
+/* Another entry may get the address of a freed one. */
+static void a_comparison_holds_only_while_the_entry_is_kept(void)
+{
+	struct counted *entry = counted_new(COMMAND_SIZE_MAX);
+
+	(void)cw_write(BLOCKS, true);
+	buf_add_slice(&entry->buf, buf_slice(&cw.writes[0]));
+	CHECK_INT_EQ(blocks_inline(entry, 2), 0);
+	CHECK_INT_EQ(blocks_inline(entry, 3), 0);
+	CHECK_INT_EQ(entry->refs, 2);
+	cw_run(2 * SETTLE_NS);
+	CHECK_INT_EQ(entry->refs, 1);
+	entry->buf.data[BLOCK_SIZE / 2] ^= 1;
+	CHECK_INT_EQ(blocks_inline(entry, 3), 1);
+	counted_unref(entry);
+}
+
 static void only_its_group_waits_behind_a_message(void)
 {
 	struct kv_chain_message beat = {.to = 3, .group = 1, .type = KV_PAXOS};
@@ -421,6 +448,7 @@ static const struct check_test tests[] = {
 	CASE(an_evicted_block_is_sent_again),
 	CASE(a_damaged_block_is_not_delivered),
 	CASE(a_similar_block_is_not_named),
+	CASE(a_comparison_holds_only_while_the_entry_is_kept),
 	CASE(only_its_group_waits_behind_a_message),
 	CASE(a_new_leader_sends_no_block_again),
 	CASE(blocks_wait_outside_the_connection),

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Sourced by run.sh: the section `wired` (README.md, "Wired hosts").
-WIRED_PARTS=${WIRED_PARTS:-copy rival gigabit tls loopback beside slow tar}
+WIRED_PARTS=${WIRED_PARTS:-copy rival gigabit tls unlimited loopback beside slow tar}
 WIRED_PEERS=${WIRED_PEERS:-paxfs paxfs-fsync moosefs gluster}
 
 wired_part() { # wired_part PART PEER BINARY

@@ -143,8 +143,8 @@ thread_times() { # a line "thread nanoseconds host" for each
 		done
 	done
 }
-cost() { # cost FIGURE
-	local MBIT=1000 MIB=$FAST_MIB all client most
+cost() { # cost FIGURE [MBITS]
+	local MBIT=${2:-1000} MIB=$FAST_MIB all client most
 	begin
 	thread_times >"$T/threads"
 	share "$1" copy "$T/source" "$DIR/one"
@@ -158,6 +158,7 @@ cost() { # cost FIGURE
 }
 test_gigabit() { cost gigabit; }
 test_tls() { [ "$KIND" != paxfs ] || DOOR=closed cost gigabit_tls; }
+test_unlimited() { [ "$KIND" != paxfs ] || DOOR=closed cost unlimited_tls 10000; }
 
 test_loopback() {
 	local from

@@ -37,6 +37,7 @@ struct tour {
 	uint64_t first;		     /* the hash at which the tour began */
 	uint64_t next, end;	     /* the hashes that it has yet to list in this lap */
 	uint64_t listed, fetched, hits;
+	uint64_t debt;	       /* as the mount's, of this directory alone */
 	uint32_t names, files; /* that the last batch could list; that it asked for */
 	bool busy;	       /* a batch is under way */
 	uint64_t asked_from, asked_to, asked_ns; /* its hashes, once it has chosen files */
@@ -85,6 +86,24 @@ static struct tour *tour_oldest(struct fs_prefetch *p)
 		if (!t->busy && (!oldest || t->read_ns < oldest->read_ns))
 			oldest = t;
 	return oldest;
+}
+
+static bool can_afford(const struct fs_prefetch *p, const struct tour *t, uint64_t bytes)
+{
+	return u64_max(p->debt, t->debt) + bytes <= DEBT_MAX;
+}
+
+static void charge(struct fs_prefetch *p, struct tour *t, uint64_t bytes)
+{
+	p->debt += bytes;
+	t->debt += bytes;
+}
+
+static void pay(struct fs_prefetch *p, struct tour *t, uint64_t bytes) /* @t may be NULL */
+{
+	p->debt -= u64_min(p->debt, bytes);
+	if (t)
+		t->debt -= u64_min(t->debt, bytes);
 }
 
 void fs__prefetch_note_lookup(struct fs *fs, const struct fs_name *n, const struct fs_inode *rec)
@@ -143,7 +162,7 @@ static bool listed_inode(struct fs *fs, fs_ino ino, struct txn_value ref, struct
 }
 
 /* False: the batch is full. */
-static bool batch_add(struct batch *b, const struct txn_item *name)
+static bool batch_add(struct batch *b, struct tour *t, const struct txn_item *name)
 {
 	struct fs_prefetch *p = b->op.fs->prefetch;
 	struct fs_dentry d;
@@ -154,10 +173,10 @@ static bool batch_add(struct batch *b, const struct txn_item *name)
 	    !listed_inode(b->op.fs, d.ino, name->ref, &rec) || !is_wanted(b->op.fs, d.ino, &rec))
 		return true;
 	bytes = rec.size + RECORD_BYTES;
-	if (b->count == NAMES_MAX || p->debt + bytes > DEBT_MAX ||
+	if (b->count == NAMES_MAX || !can_afford(p, t, bytes) ||
 	    b->bytes + bytes > u64_max(p->link_bytes, BATCH_BYTES_MIN))
 		return false;
-	p->debt += bytes;
+	charge(p, t, bytes);
 	b->bytes += bytes;
 	b->files[b->count++] =
 		(struct sibling){d.ino, rec.data_id, rec.size, fs__group_at(b->op.fs, fs__place(d.ino))};
@@ -171,7 +190,7 @@ static void batch_choose(struct batch *b, struct tour *t, const struct txn_read_
 
 		if (name->key.len < FS_DENTRY_HEAD)
 			continue;
-		if (!batch_add(b, name))
+		if (!batch_add(b, t, name))
 			return;
 		t->next = be64_get(name->key.p + FS_KEY_HEAD) + 1;
 		t->listed++;
@@ -197,7 +216,7 @@ static int batch_list(struct batch *b, struct tour *t)
 	if (!err) {
 		uint64_t absent = t->names - u64_min(op.r.reads[0].item_count, t->names);
 
-		p->debt -= u64_min(p->debt, absent * RECORD_BYTES);
+		pay(p, t, absent * RECORD_BYTES);
 		batch_choose(b, t, &op.r.reads[0]);
 	}
 	fs__op_end(&op);
@@ -295,7 +314,7 @@ static void batch_main(struct fs *fs, struct fs_task *task)
 	else if (b.count > 0)
 		batch_fetch(&b, t);
 	fs__op_end(&b.op);
-	CHECK(fs->prefetch->debt <= DEBT_MAX);
+	CHECK(can_afford(fs->prefetch, t, 0));
 	t->files = b.count;
 	t->fetched += b.count;
 	t->busy = false;
@@ -331,13 +350,13 @@ static void batch_start(struct fs *fs, struct tour *t)
 {
 	struct fs_prefetch *p = fs->prefetch;
 
-	if (t->busy || p->debt + BATCH_BYTES_MIN > DEBT_MAX || !tour_pays(t) || !tour_advance(t) ||
+	if (t->busy || !can_afford(p, t, BATCH_BYTES_MIN) || !tour_pays(t) || !tour_advance(t) ||
 	    fs__background(fs, batch_main, (uint64_t)(t - p->tours)) != 0)
 		return;
 	t->busy = true;
 	t->names = t->names ? (uint32_t)u64_min((uint64_t)t->names * NAMES_GROWTH, NAMES_MAX)
 			    : NAMES_FIRST;
-	p->debt += t->names * RECORD_BYTES;
+	charge(p, t, t->names * RECORD_BYTES);
 }
 
 /* Returns the directory's tour if it has seen another file before this one. */
@@ -347,10 +366,13 @@ static struct tour *tour_visit(struct fs *fs, const struct small_file *file)
 	uint64_t now_ns = env_mono_ns(fs->b.env);
 
 	if (!t || (!t->busy && now_ns - t->read_ns >= FS_PREFETCH_IDLE_NS)) {
+		uint64_t debt = t ? t->debt : 0;
+
 		t = t ? t : tour_oldest(fs->prefetch);
 		if (!t)
 			return NULL;
-		*t = (struct tour){.dir = file->dir, .read_hash = file->hash, .read_ns = now_ns};
+		*t = (struct tour){
+			.dir = file->dir, .read_hash = file->hash, .read_ns = now_ns, .debt = debt};
 	}
 	if (t->read_hash == file->hash)
 		return NULL;
@@ -369,7 +391,7 @@ void fs__prefetch_note_read(const struct fs_file *f, uint64_t offset, size_t len
 	uint64_t bytes = u64_min(len, rec->size - u64_min(offset, rec->size)) + 2 * RECORD_BYTES;
 	struct tour *t;
 
-	fs->prefetch->debt -= u64_min(fs->prefetch->debt, hit ? 2 * bytes : bytes);
+	pay(fs->prefetch, file ? tour_find(fs->prefetch, file->dir) : NULL, hit ? 2 * bytes : bytes);
 	if (!file || offset > 0)
 		return;
 	file->read_version = rec->data_version;

@@ -219,6 +219,23 @@ FSC_CASE(few_reads_fetch_at_most_twice_their_bytes_and_one_mib)
 	}
 }
 
+FSC_CASE(reads_in_another_directory_pay_for_no_waste)
+{
+	uint64_t bytes = 0;
+
+	begin(m);
+	add_dir(100, FS_PREFETCH_SIZE_MAX);
+	add_dir(1, FS_PREFETCH_SIZE_MAX);
+	for (unsigned i = 1; i <= 8; i++) {
+		w.bytes = 0;
+		read_files(i * 37 % 100, 1, 1);
+		CHECK_OK(fiber_sleep(FS_PREFETCH_WAIT_NS));
+		bytes += w.bytes;
+		CHECK_TRUE(bytes <= 2 * i * FS_PREFETCH_SIZE_MAX + MIB);
+		read_files(100, 12, 0);
+	}
+}
+
 FSC_CASE(a_tour_stops_while_under_half_is_read)
 {
 	begin(m);
@@ -439,6 +456,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_tour_starts_anew_when_idle_or_forgotten),
 	CHECK_TEST(a_finished_tour_starts_anew_in_a_busy_directory),
 	CHECK_TEST(few_reads_fetch_at_most_twice_their_bytes_and_one_mib),
+	CHECK_TEST(reads_in_another_directory_pay_for_no_waste),
 	CHECK_TEST(a_tour_stops_while_under_half_is_read),
 	CHECK_TEST(a_tour_stops_if_it_finds_nothing_to_fetch),
 	CHECK_TEST(leased_files_of_other_groups_come_group_by_group),

@@ -267,8 +267,9 @@ static void bytes_that_gather_for_a_worker_still_trickle(void)
 	struct buf wire = BUF_INIT;
 
 	record_frame(MIB, &wire);
-	replay(&wire, 2 * TLS_RECORD_SIZE_MAX); /* leaves a record almost complete */
+	replay(&wire, 3 * TLS_RECORD_SIZE_MAX); /* the loop decrypts only the first record */
 	RUN_UNTIL(server.conn->tunnel->in.buf.len > 0);
+	CHECK_INT_EQ(server.conn->tunnel->in.buf.len, TLS_RECORD_SIZE_MAX);
 	server.trickles = 0;
 	server.conn->partial_ns -= NS_PER_S;
 	replay(&wire, 100);

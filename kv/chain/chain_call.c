@@ -18,9 +18,9 @@ struct chain_call {
 	bool is_admitted; /* it stays until a far front has confirmed, and may race meanwhile */
 	uint32_t missing; /* the fewest copies so far */
 	uint64_t born_ns, progress_ns;
-	uint64_t
-		round_trip_ns; /* of the front: this part of the usual wait follows the admission */
-	uint64_t race_ns;      /* its beginning; or 0 */
+	uint64_t round_trip_ns; /* of the front: so much of the usual wait follows the admission */
+	uint64_t race_ns;	/* its beginning; or 0 */
+	bool is_overtaken;	/* a rival has all blocks, and the first follower has not */
 };
 
 struct standing {
@@ -40,6 +40,7 @@ void chain__call_add(struct kv_chain *ch, const struct kv_chain_frame *f, uint32
 {
 	struct chain_call *c = mem_must_alloc(sizeof(*c));
 
+	CHECK(group < GROUPS_MAX);
 	c->frame = *f;
 	(void)counted_ref(f->memory);
 	buf_move(&c->pieces, pieces);
@@ -88,7 +89,7 @@ static bool goes_direct(const struct chain_call *c, const struct chain_order *or
 
 	if (place >= order->front)
 		return c->race_ns != 0;
-	if (c->race_ns && !has_rivals(order))
+	if (c->race_ns && (c->is_overtaken || !has_rivals(order)))
 		return true;
 	return place == 0 || chain__is_far(l) || chain__state(b, l) == CHAIN_NONE ||
 	       memcmp(b->route.nodes, order->route.nodes, (place + 2) * sizeof(uint16_t)) != 0;
@@ -125,8 +126,10 @@ static void note_progress(struct chain_call *c, const struct standing *s, uint64
 {
 	uint32_t missing = 0;
 
-	for (uint32_t i = 0; i < s->order.count; i++)
+	for (uint32_t i = 0; i < s->order.count; i++) {
 		missing += s->missing[i];
+		c->is_overtaken |= s->missing[i] == 0 && s->missing[0] > 0;
+	}
 	if (missing >= c->missing)
 		return;
 	c->missing = missing;
@@ -137,7 +140,7 @@ static void note_progress(struct chain_call *c, const struct standing *s, uint64
  * than the last. */
 static void learn_from(struct kv_chain *ch, const struct chain_call *c, const struct standing *s)
 {
-	uint64_t now = chain__now(ch), usual = ch->usual_wait_ns;
+	uint64_t now = chain__now(ch), usual = ch->usual_wait_ns[c->group];
 	bool front_lost = false;
 
 	for (uint32_t i = 0; c->race_ns && i < s->order.front; i++) {
@@ -149,15 +152,15 @@ static void learn_from(struct kv_chain *ch, const struct chain_call *c, const st
 	ch->stats.races += front_lost;
 	ch->admitted++;
 	if (c->race_ns)
-		ch->usual_wait_ns =
+		ch->usual_wait_ns[c->group] =
 			(now - c->race_ns) / 2 + (front_lost || !has_rivals(&s->order) ? 0 : usual);
 	else
-		ch->usual_wait_ns = u64_max(now - c->born_ns, usual - usual / USUAL_FADE);
+		ch->usual_wait_ns[c->group] = u64_max(now - c->born_ns, usual - usual / USUAL_FADE);
 }
 
 static bool is_late(const struct kv_chain *ch, const struct chain_call *c, uint64_t now_ns)
 {
-	uint64_t usual = ch->usual_wait_ns;
+	uint64_t usual = ch->usual_wait_ns[c->group];
 
 	if (!c->is_admitted)
 		usual -= u64_min(usual, c->round_trip_ns);
@@ -179,21 +182,21 @@ static void give_up(struct kv_chain *ch, const struct chain_call *c,
 }
 
 /* Admits the request if its time has come. True: nothing is left to wait for. */
-static bool advance(struct kv_chain *ch, struct chain_call *c, uint64_t now_ns)
+static bool advance(struct kv_chain *ch, struct chain_call *c, const struct standing *s,
+		    uint64_t now_ns)
 {
-	const struct standing s = chase(ch, c);
 	bool is_over = true;
 
-	note_progress(c, &s, now_ns);
-	if (s.order.front > 0)
-		c->round_trip_ns = s.order.links[s.order.front - 1]->round_trip_ns;
-	if (s.complete >= s.order.front)
-		learn_from(ch, c, &s);
+	note_progress(c, s, now_ns);
+	if (s->order.front > 0)
+		c->round_trip_ns = s->order.links[s->order.front - 1]->round_trip_ns;
+	if (s->complete >= s->order.front)
+		learn_from(ch, c, s);
 	else if (now_ns - c->progress_ns >= STUCK_NS)
-		give_up(ch, c, &s.order);
+		give_up(ch, c, &s->order);
 	else
 		is_over = ch->call_bytes > KV_CHAIN_HELD_BYTES_MAX;
-	if (!c->is_admitted && (is_over || s.ready >= s.order.front)) {
+	if (!c->is_admitted && (is_over || s->ready >= s->order.front)) {
 		c->is_admitted = true;
 		/* A later write of the same keys may have taken the signatures. */
 		chain__sign(ch, buf_slice(&c->pieces), c->frame.body);
@@ -202,29 +205,39 @@ static bool advance(struct kv_chain *ch, struct chain_call *c, uint64_t now_ns)
 	return is_over;
 }
 
-/* The blocks of a request wait behind those of older ones. So their progress counts for it, and it
- * awaits the result of their race. */
+/* The blocks of a request wait behind those of older ones for the same follower. So their progress
+ * counts for it, and it awaits the result of their race. */
+static void call_turn(struct kv_chain *ch, struct chain_call *c, uint64_t now_ns)
+{
+	const struct standing s = chase(ch, c);
+	struct chain_elders none = {0};
+	struct chain_elders *elders = s.order.count > 0 ? &s.order.links[0]->elders : &none;
+	bool is_over;
+
+	c->progress_ns = u64_max(c->progress_ns, elders->progress_ns);
+	is_over = advance(ch, c, &s, now_ns);
+	elders->progress_ns = c->progress_ns;
+	if (is_over) {
+		call_free(ch, c);
+		return;
+	}
+	if (!elders->has_race && !c->race_ns && is_late(ch, c, now_ns))
+		c->race_ns = now_ns;
+	if (c->race_ns) {
+		elders->has_race = true;
+		(void)chase(ch, c);
+	}
+}
+
 void chain__calls_turn(struct kv_chain *ch)
 {
-	uint64_t now = chain__now(ch), progress_ns = 0;
+	uint64_t now = chain__now(ch);
 	struct chain_call *c, *next;
-	bool has_race = false;
+	struct chain_link *l;
 
-	TAILQ_FOREACH_SAFE(c, &ch->calls, link, next) {
-		bool is_over;
-
-		c->progress_ns = u64_max(c->progress_ns, progress_ns);
-		is_over = advance(ch, c, now);
-		progress_ns = c->progress_ns;
-		if (is_over) {
-			call_free(ch, c);
-			continue;
-		}
-		if (!has_race && !c->race_ns && is_late(ch, c, now)) {
-			c->race_ns = now;
-			(void)chase(ch, c);
-		}
-		has_race |= c->race_ns != 0;
-	}
+	SLIST_FOREACH(l, &ch->links, link)
+		l->elders = (struct chain_elders){0};
+	TAILQ_FOREACH_SAFE(c, &ch->calls, link, next)
+		call_turn(ch, c, now);
 	ch->calls_due_ns = now + CHAIN_TICK_NS;
 }

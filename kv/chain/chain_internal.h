@@ -64,6 +64,10 @@ struct chain_link { /* to another node; lives as long as the chain */
 	uint64_t relayed_born_ns;	/* and when the newest of those came here */
 	uint64_t round_trip_ns, measure_ns; /* to be measured again then */
 	uint64_t lost_ns;		    /* its last lost race; or 0 */
+	struct chain_elders { /* within a turn: the older requests whose route begins here */
+		uint64_t progress_ns;
+		bool has_race;
+	} elders;
 	TAILQ_HEAD(, chain_message) messages;
 	size_t message_bytes;
 };
@@ -92,7 +96,7 @@ struct kv_chain {
 	TAILQ_HEAD(, chain_call) calls; /* the oldest first */
 	size_t call_bytes;
 	uint64_t calls_due_ns; /* for the next look at them; news sets it to 0 */
-	uint64_t usual_wait_ns, admitted;
+	uint64_t usual_wait_ns[GROUPS_MAX], admitted;
 };
 
 static inline uint64_t chain__now(const struct kv_chain *ch)

@@ -312,7 +312,7 @@ static int call_node(struct attempt *a, uint8_t type, struct slice request, stru
 	a->c->stats.calls++;
 	err = buf_ok(&head) ? transmit(a, address, &q, reply) : ERR_NOMEM;
 	buf_release(&head);
-	if (q.push && a->wait.pushed_bytes > 0)
+	if (!err && q.push && a->wait.pushed_bytes > 0)
 		kv__note_pushed(a->c, a->wait.pushed_bytes, env_mono_ns(env) - begin_ns);
 	if (!err) {
 		a->c->heard_ns[a->node % NODES_MAX] = env_mono_ns(env);

@@ -55,14 +55,16 @@ static bool is_message(uint8_t type)
 
 static uint32_t io_followers(void *ctx, uint32_t group, struct kv_follower out[GROUP_REPLICAS_MAX])
 {
-	(void)group;
+	uint32_t count = 0;
+
 	for (uint32_t id = 2; id <= cw.members; id++) {
 		const struct cw_host *h = &cw.hosts[id];
+		uint64_t silent_ns = h->frozen_ns ? cw.now_ns - h->frozen_ns : 0;
 
-		out[id - 2] = (struct kv_follower){id, h->frozen_ns ? cw.now_ns - h->frozen_ns : 0,
-						   h->lag_bytes};
+		if (!cw.has_pairs || id / 2 == group)
+			out[count++] = (struct kv_follower){id, silent_ns, h->lag_bytes};
 	}
-	return ctx == &cw.hosts[1] && !cw.is_deposed ? cw.members - 1 : 0;
+	return ctx == &cw.hosts[1] && !cw.is_deposed ? count : 0;
 }
 
 static size_t io_unsent(void *ctx, uint32_t node)

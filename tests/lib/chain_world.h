@@ -38,6 +38,7 @@ extern struct chain_world {
 	uint32_t members;
 	bool is_local;	 /* no round trip: nodes forward nothing */
 	bool is_deposed; /* host 1 no longer leads */
+	bool has_pairs;	 /* hosts 2 and 3 follow in group 1, and hosts 4 and 5 in group 2 */
 	bool is_lenient; /* deliveries are ignored */
 	struct cw_host hosts[CW_HOSTS];
 	struct buf writes[CW_WRITES_MAX];

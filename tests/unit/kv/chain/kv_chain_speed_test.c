@@ -18,9 +18,10 @@ enum mode { INLINE, SPLIT, PUSHED, MODES };
 struct row {
 	const char *name;
 	uint32_t members;
-	uint64_t percent;	     /* of the link, that pushes reach at least */
-	uint32_t dead, frozen, slow; /* hosts; or 0 */
-	uint32_t far, apart;	     /* sets of hosts */
+	uint64_t percent;		   /* of the link, that pushes reach at least */
+	uint32_t dead;			   /* a host; or 0 */
+	uint32_t frozen, slow, far, apart; /* sets of hosts */
+	uint64_t later_ns;		   /* two faults show one after the other */
 };
 
 struct result {
@@ -31,10 +32,12 @@ static void strike(const struct row *row)
 {
 	if (row->dead)
 		cw_kill(row->dead);
-	if (row->frozen)
-		cw.hosts[row->frozen].frozen_ns = cw.now_ns;
-	if (row->slow)
-		cw.hosts[row->slow].mbit = CW_MBIT / 10;
+	for (uint32_t id = 0; id < CW_HOSTS; id++) {
+		if (row->frozen >> id & 1)
+			cw.hosts[id].frozen_ns = cw.now_ns;
+		if (row->slow >> id & 1)
+			cw.hosts[id].mbit = CW_MBIT / 10;
+	}
 	for (uint32_t from = 0; from < CW_HOSTS; from++)
 		for (uint32_t to = 0; to < CW_HOSTS; to++)
 			cw.hosts[from].to[to].is_cut |= row->apart >> from & row->apart >> to & 1;
@@ -66,18 +69,20 @@ static void no_follower_slows_writes_down(void)
 	static const struct row rows[] = {
 		{"healthy", 3, .percent = 93},
 		{"relay dead", 3, 93, .dead = 2},
-		{"relay frozen", 3, 80, .frozen = 2},
-		{"last frozen", 3, 93, .frozen = 3},
-		{"relay slow", 3, 75, .slow = 2},
-		{"last slow", 3, 93, .slow = 3},
+		{"relay frozen", 3, 80, .frozen = 0x04},
+		{"last frozen", 3, 93, .frozen = 0x08},
+		{"relay slow", 3, 75, .slow = 0x04},
+		{"last slow", 3, 93, .slow = 0x08},
 		{"one far", 3, 93, .far = 0x04},
 		{"both far", 3, 48, .far = 0x0c},
-		{"both far, relay frozen", 3, 40, .frozen = 2, .far = 0x0c},
-		{"one far, the other frozen", 3, 40, .frozen = 3, .far = 0x04},
+		{"both far, relay frozen", 3, 40, .frozen = 0x04, .far = 0x0c},
+		{"one far, the other frozen", 3, 40, .frozen = 0x08, .far = 0x04},
 		{"no link between followers", 3, 90, .apart = 0x0c},
 		{"healthy", 5, .percent = 90},
-		{"second frozen", 5, 60, .frozen = 3},
-		{"second slow", 5, 60, .slow = 3},
+		{"second frozen", 5, 60, .frozen = 0x08},
+		{"second slow", 5, 60, .slow = 0x08},
+		{"first and third frozen", 5, 50, .frozen = 0x14, .later_ns = WRITE_NS},
+		{"first and third slow", 5, 50, .slow = 0x14, .later_ns = WRITE_NS},
 		{"three far", 5, 30, .far = 0x1c},
 		{"no link within the front", 5, 90, .apart = 0x0c},
 		{"no link between followers", 5, 20, .apart = 0x3c},
@@ -85,7 +90,7 @@ static void no_follower_slows_writes_down(void)
 	bool all_hold = true;
 
 	for (const struct row *row = rows; row < rows + sizeof(rows) / sizeof(rows[0]); row++) {
-		uint64_t notice_ns = NOTICE_NS + (row->far ? 2 * FAR_NS : 0);
+		uint64_t notice_ns = NOTICE_NS + row->later_ns + (row->far ? 2 * FAR_NS : 0);
 		struct result r[MODES];
 		bool holds;
 

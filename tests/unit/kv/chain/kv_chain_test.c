@@ -173,6 +173,23 @@ static void races_without_rivals_do_not_get_later(void)
 		CHECK_TRUE(cw_write(BLOCKS, true) < 55 * NS_PER_MS);
 }
 
+static void a_race_holds_up_no_group_of_other_nodes(void)
+{
+	cw_end();
+	cw_start(5);
+	cw.has_pairs = cw.is_lenient = true;
+	for (uint32_t id = 2; id <= 4; id++)
+		cw.hosts[id].frozen_ns = cw.now_ns;
+	for (uint8_t group = 1; group <= 2; group++) {
+		struct slice write = cw_new_write(BLOCKS);
+
+		cw.writes[group - 1].data[0] = group;
+		cw_send(KV_EXEC, write);
+	}
+	cw_run(NS_PER_S / 5);
+	CHECK_INT_EQ(kv_chain_stats(leader->chain).races, 1);
+}
+
 static void a_far_second_follower_gets_one_copy(void)
 {
 	cw_end();
@@ -439,6 +456,7 @@ static const struct check_test tests[] = {
 	CASE(a_repeat_shares_the_blocks_of_its_original),
 	CASE(a_frozen_far_front_loses_a_race),
 	CASE(races_without_rivals_do_not_get_later),
+	CASE(a_race_holds_up_no_group_of_other_nodes),
 	CASE(a_far_second_follower_gets_one_copy),
 	CASE(unused_pushes_are_bounded),
 	CASE(waiting_requests_are_bounded),

@@ -20,10 +20,13 @@
 /* The table "Roles" of access.md, as numbers on the wire. Below 16 are the one-way frames. */
 #define LOOKS	16, 20, 22, 32, 33, 36, 46
 #define RECORDS 17, 18, 19, 28, 29, 30, 31, 37, 45, 55, 61
+#define PUSHES	73, 74
 static const char nothing[] = {0};
 static const char of_users[] = {LOOKS, 43, 0};
-static const char of_mounts[] = {LOOKS, RECORDS, 0};
-static const char of_admins[] = {LOOKS, RECORDS, 21, 24, 25, 26, 27, 34, 35, 38, 42, 44, 51, 72, 0};
+static const char of_readers[] = {LOOKS, RECORDS, 0};
+static const char of_mounts[] = {LOOKS, RECORDS, PUSHES, 0};
+static const char of_admins[] = {
+	LOOKS, RECORDS, PUSHES, 21, 24, 25, 26, 27, 34, 35, 38, 42, 44, 51, 72, 0};
 
 struct caller {
 	const char *may;
@@ -75,6 +78,13 @@ static void expect_refusal(struct caller *c, uint8_t type, struct buf *reply)
 		hang_up(c);
 }
 
+/* A push that passes the door gets no answer, and an empty one ends the connection. */
+static void expect_malformed_push(struct caller *c, struct buf *reply)
+{
+	CHECK_ERR(call(c, KV_PUSH, reply), ERR_CLOSED);
+	hang_up(c);
+}
+
 /* Nodes ration the handshakes of strangers, and each of their frames needs one. So the four strangers
  * share the types among them, unless PAXFS_ALL_FRAMES is set. */
 static void walk(struct caller c)
@@ -93,6 +103,8 @@ static void walk(struct caller c)
 		counted += refused && type != KV_CLAIM;
 		if (refused)
 			expect_refusal(&c, type, &reply);
+		else if (type == KV_PUSH)
+			expect_malformed_push(&c, &reply);
 		else if (call(&c, type, &reply) != 0 || kv_envelope_decode(buf_slice(&reply), &e) != 0 ||
 			 e.err == ERR_ACCESS)
 			CHECK_FAIL("frame %d is refused", type);
@@ -142,7 +154,7 @@ static uint32_t passes_seen_by(struct guest *g)
 
 static void roles_story(struct kvf *f)
 {
-	static const char *const may[] = {nothing, of_users, of_mounts, of_mounts, of_admins};
+	static const char *const may[] = {nothing, of_users, of_readers, of_mounts, of_admins};
 	struct guest g;
 
 	CHECK_OK(kvf_create(f, 1));
@@ -371,7 +383,7 @@ static struct buf record(struct kvf *f)
 	CHECK(pthread_create(&thread, NULL, tap_main, &t) == 0);
 	(void)admit(&g, KV_ROLE_ADMIN);
 	route = guest_route(&g, 1);
-	for (int type = 255; type >= 15; type--)
+	for (int type = 255; type >= 15; type -= type - 1 == KV_PUSH ? 2 : 1)
 		CHECK_ERR(g.transport->call(g.transport, address, type, NULL, 0, route.deadline_ns,
 					    &reply),
 			  type == 15 ? ERR_CLOSED : 0);

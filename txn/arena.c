@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 
+#define FIRST_SIZE 992u /* with its head, the largest block in the thread cache of malloc */
 #define CHUNK_SIZE 4000u
 #define ALIGNMENT  16u
 
@@ -26,7 +27,9 @@ void *txn__arena_alloc(struct txn_arena_chunk **arena, size_t size)
 	if (need < size)
 		return NULL;
 	if (!c || c->size - c->used < need) {
-		c = chunk_new(need > CHUNK_SIZE ? need : CHUNK_SIZE);
+		size_t usual = c || need > FIRST_SIZE ? CHUNK_SIZE : FIRST_SIZE;
+
+		c = chunk_new(need > usual ? need : usual);
 		if (!c)
 			return NULL;
 		c->next = *arena;

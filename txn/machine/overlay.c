@@ -3,10 +3,12 @@
  * and evaluates again. */
 #include "txn/machine/overlay.h"
 
+#include "base/random.h"
 #include "txn/machine/tsm_internal.h"
 
 #define PAGE_ITEMS 1024u	  /* of one fetch of a range */
 #define FETCH_KEYS TXN_GROUPS_MAX /* of one fetch of keys: each may lie in another group */
+#define RECENT_BITS 8u
 
 _Static_assert((VALUE_SIZE_MAX + 64u) * FETCH_KEYS < REPLY_SIZE_MAX, "a reply holds any values");
 
@@ -28,6 +30,8 @@ struct txn_overlay {
 	struct misses *misses;	       /* of the evaluation that runs */
 	struct buf stored;	       /* what a scan hands out */
 	uint32_t places[TXN_MUTS_MAX]; /* 0, 1, 2, ...: the one part is the whole */
+	/* By the hash of their keys. One system call finds the same few entries dozens of times. */
+	struct txn_entry *recent[1u << RECENT_BITS];
 	uint64_t bytes, changes;
 	int err;
 };
@@ -55,11 +59,21 @@ static bool has_trait(const struct txn_overlay *o, struct slice key, unsigned tr
 
 /* ---- entries and ranges ---- */
 
+/* Keys that are in use together mostly differ in their last bytes. */
+static struct txn_entry **recent_slot(struct txn_overlay *o, struct slice key)
+{
+	uint64_t tail = key.len < sizeof(tail) ? 0 : be64_get(key.p + key.len - sizeof(tail));
+
+	return &o->recent[splitmix64(&tail) >> (64 - RECENT_BITS)];
+}
+
 struct txn_entry *txn_overlay_find(struct txn_overlay *o, struct slice key)
 {
-	struct txn_entry probe = {.key = key};
+	struct txn_entry **slot = recent_slot(o, key);
 
-	return RB_FIND(txn_entries, &o->entries, &probe);
+	if (!*slot || !slice_eq((*slot)->key, key))
+		*slot = RB_FIND(txn_entries, &o->entries, &(struct txn_entry){.key = key});
+	return *slot;
 }
 
 struct txn_entry *txn_overlay_seek(struct txn_overlay *o, struct slice key)
@@ -138,6 +152,7 @@ static struct txn_entry *entry_add(struct txn_overlay *o, struct slice key)
 
 	e->key = copy_to(e + 1, key);
 	CHECK(!RB_INSERT(txn_entries, &o->entries, e));
+	*recent_slot(o, key) = e;
 	o->bytes += sizeof(*e) + key.len + MEM_OVERHEAD;
 	return e;
 }
@@ -148,6 +163,7 @@ void txn_overlay_remove(struct txn_overlay *o, struct txn_entry *e)
 	value_drop(o, e);
 	value_free(o, e->base);
 	o->bytes -= sizeof(*e) + e->key.len + MEM_OVERHEAD;
+	*recent_slot(o, e->key) = NULL;
 	RB_REMOVE(txn_entries, &o->entries, e);
 	mem_free(e);
 }

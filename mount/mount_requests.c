@@ -23,6 +23,7 @@
 
 #define AWAKE_NS (50 * NS_PER_US) /* after an answer: a system call is a chain of requests */
 #define CHAIN_NS (100 * NS_PER_US) /* of reading such a chain; then other events get their turn */
+#define CLAIMED_CHAIN_NS (400 * NS_PER_US) /* with cache=fsync, changes do not end a chain */
 
 #define LOAD_LOOK_NS (10 * NS_PER_MS) /* between two looks at the machine's load */
 #define BUSY_LOOKS   4u		      /* in a row; fewer are only a burst */
@@ -283,7 +284,8 @@ static bool expects_request(const struct mount *mt, uint64_t end_ns)
 void mount__requests_read(void *mount)
 {
 	struct mount *mt = mount;
-	uint64_t end_ns = env_mono_ns(loop_env(mt->loop)) + CHAIN_NS;
+	uint64_t end_ns = env_mono_ns(loop_env(mt->loop)) +
+			  (mt->cfg->options->cache_fsync ? CLAIMED_CHAIN_NS : CHAIN_NS);
 	int errnum = 0;
 
 	for (unsigned i = 0; i < MOUNT_REQUESTS_PER_POLL && !mt->stopping; i++) {

@@ -1,4 +1,5 @@
 /* Inodes: reading, attributes, changing them. */
+#include "fs/claim/claim.h"
 #include "fs/rights/acl.h"
 #include "fs/pending/pending.h"
 #include "fs/rights/rights.h"
@@ -27,13 +28,24 @@ int fs__inode_changed(struct fs *fs, fs_ino ino, const struct txn_value *v, stru
 	return err;
 }
 
+/* The kernel asks for a changing directory's attributes twice in each call. A failure is left to
+ * the transaction. */
+static bool take_claimed(struct fs *fs, fs_ino ino, struct fs_inode *rec)
+{
+	const struct txn_entry *e = fs__claimed_inode(fs, ino);
+
+	if (!e || fs->abandoned || fs->replaced || fs->rescues_checked != fs->rescues)
+		return false;
+	return fs__inode_take(fs, ino, &(struct txn_value){.value = e->value}, rec) == 0;
+}
+
 int fs__inode_get(struct fs *fs, fs_ino ino, struct fs_inode *rec)
 {
 	struct fs_key k;
 	struct fs_op op;
 	int err;
 
-	if (fs->o.frozen && fs__hint_inode(fs, ino, rec))
+	if (fs->o.frozen ? fs__hint_inode(fs, ino, rec) : take_claimed(fs, ino, rec))
 		return 0;
 	fs__op_begin(&op, fs);
 	fs__key_inode(&k, ino);

@@ -35,6 +35,7 @@ struct claim_limits {	       /* tests may change them */
 	uint32_t sync_patches; /* after each sync, so many patches need no fetch */
 	uint32_t few_claims;   /* below it, a new directory gets a place of its own */
 	uint32_t place_inodes; /* then new directories move on to another place */
+	uint32_t late_orphans; /* so many of a removal stay until their lookups expire */
 };
 
 enum claim_state { CLAIM_NONE, CLAIM_TAKING, CLAIM_HELD, CLAIM_DRAINING, CLAIM_RELEASING };
@@ -109,6 +110,9 @@ struct fs_claims {
 		uint16_t now, next; /* 0: none */
 		uint32_t inodes;
 	} home;	      /* of new directories */
+	struct {
+		uint64_t end_ns, orphans;
+	} removal;    /* the present series of deletions (../hold/README.md, "Under a claim") */
 	bool stopped; /* no new claims */
 	bool failed;  /* changes of programs were dropped */
 	bool abandoned;
@@ -128,6 +132,8 @@ void fs__claims_drop(struct fs *fs, int why); /* ends all claims without their b
 void fs__claim_wanted(void *fs, uint16_t place, bool shared); /* a kv_wanted_fn */
 bool fs__claims_queued(const struct fs *fs);		      /* would a drain wait? */
 void fs__claims_new(const struct fs *fs, uint64_t number);    /* no key has this number yet */
+/* Borrowed until the overlay executes again. NULL: only a transaction can tell. */
+const struct txn_entry *fs__claimed_inode(struct fs *fs, fs_ino ino);
 /* For a write that has happened: as fs_drain, but never ERR_INTERRUPTED, which invites a retry. */
 int fs__claims_sync_write(struct fs *fs);
 /* The place for a new inode that would get @usual. */

@@ -269,7 +269,8 @@ void fs__claims_open(struct fs *fs)
 					  .patch_bytes = BLOCK_SIZE / 2,
 					  .sync_patches = 16,
 					  .few_claims = 8,
-					  .place_inodes = 256};
+					  .place_inodes = 256,
+					  .late_orphans = 1024};
 	c->store = fs->b.executor;
 	c->fs = fs;
 	c->overlay = claim__overlay_new(c);

@@ -305,17 +305,24 @@ bool fs_is_claimed(const struct fs *fs, fs_ino ino)
 	return fs->claims && claim__answers(claim__place(fs->claims, fs__place(ino)));
 }
 
-bool fs_claimed_attr(struct fs *fs, fs_ino ino, struct fs_attr *a)
+const struct txn_entry *fs__claimed_inode(struct fs *fs, fs_ino ino)
 {
 	const struct txn_entry *e;
 	struct fs_key k;
 
 	if (!fs->claims || !is_held(fs->claims, fs__place(ino)) ||
 	    (fs->b.is_sure && !fs->b.is_sure(fs->b.ctx)))
-		return false;
+		return NULL;
 	fs__key_inode(&k, ino);
 	e = txn_overlay_find(fs->claims->overlay, fs__key_slice(&k));
-	return e && e->version != 0 && fs__attr_decode(fs, ino, e->value, a);
+	return e && e->version != 0 ? e : NULL;
+}
+
+bool fs_claimed_attr(struct fs *fs, fs_ino ino, struct fs_attr *a)
+{
+	const struct txn_entry *e = fs__claimed_inode(fs, ino);
+
+	return e && fs__attr_decode(fs, ino, e->value, a);
 }
 
 static int read_version(struct fs *fs, struct slice key, uint64_t *version)

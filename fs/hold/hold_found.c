@@ -119,6 +119,19 @@ static void reap_at_once(struct fs *fs, fs_ino ino)
 		fs__orphan_later(fs, ino);
 }
 
+/* Counts the orphan in the present removal. Deleting a young file at once saves sending its data. */
+static bool postpone_reaping(struct fs_claims *c, const struct fs_attr *a)
+{
+	uint64_t now_ns = claim__now(c), age_ns = (uint64_t)a->ctime_ns - (uint64_t)a->btime_ns;
+
+	if (a->size > CLAIM_TINY_SIZE || age_ns < c->limits.batch_ns)
+		return false;
+	if (now_ns >= c->removal.end_ns)
+		c->removal.orphans = 0;
+	c->removal.end_ns = now_ns + HOLD_FOUND_NS;
+	return c->removal.orphans++ < c->limits.late_orphans;
+}
+
 /* An inode with a name stays found, because the answer to a lookup may be on its way to the kernel. */
 void hold__forgotten(struct fs *fs, fs_ino ino)
 {
@@ -127,8 +140,11 @@ void hold__forgotten(struct fs *fs, fs_ino ino)
 
 	if (!fs_claimed_attr(fs, ino, &a) || a.nlink > 0)
 		return;
-	if (n && n->found_until_ns)
+	if (n && n->found_until_ns) {
+		if (postpone_reaping(fs->claims, &a))
+			return;
 		release(fs, n);
+	}
 	if (a.size <= CLAIM_TINY_SIZE && fs_is_claimed(fs, ino) &&
 	    (is_younger_than_claim(fs, ino) || is_alone_in_place(fs, ino)))
 		reap_at_once(fs, ino);

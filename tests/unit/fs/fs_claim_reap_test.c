@@ -9,6 +9,7 @@
 #define FILES 200u
 
 static struct fsx_mount *c;
+static struct claim_limits default_limits;
 static fs_ino dir, busy; /* in two places */
 
 static const char *name_of(unsigned i)
@@ -35,6 +36,8 @@ static void set_up(struct fsx_mount *m, bool alone)
 		fsc_file(m, dir, name_of(i), "old");
 	fsx_claims_begin(m->x);
 	c = fsx_mount_claiming(m->x);
+	default_limits = c->fs->claims->limits;
+	c->fs->claims->limits.late_orphans = 0;
 	fsc_file(c, ROOT, "numbers", "");
 	if (alone)
 		fsx_umount(m);
@@ -75,6 +78,65 @@ FSC_CASE(a_lone_mount_reaps_in_the_batch_of_the_unlinks)
 	CHECK_U64_EQ(c->x->writes, writes + 1);
 	CHECK_TRUE(c->x->reads < reads + 10);
 	CHECK_U64_EQ(fsx_count(c->x, FS_KIND_BLOCK) + fsx_count(c->x, FS_KIND_REAP), 0);
+}
+
+FSC_CASE(the_first_orphans_of_each_removal_go_a_second_later)
+{
+	const unsigned late = 30, each = FILES / 2;
+
+	set_up(m, true);
+	c->fs->claims->limits.late_orphans = late;
+	for (unsigned left = FILES; left > 0;) {
+		claim(dir);
+		for (unsigned i = 0; i < each; i++)
+			remove_file(name_of(--left));
+		pass(HOLD_FOUND_NS / 2);
+		CHECK_U64_EQ(stats().unreaped, late);
+		CHECK_U64_EQ(fsx_count(c->x, FS_KIND_BLOCK), left + late);
+		pass(HOLD_FOUND_NS);
+		CHECK_U64_EQ(fsx_count(c->x, FS_KIND_BLOCK), left);
+		CHECK_U64_EQ(fsx_count(c->x, FS_KIND_REAP), 0);
+	}
+}
+
+FSC_CASE(young_and_large_files_do_not_wait_for_that_second)
+{
+	static const uint8_t large[CLAIM_TINY_SIZE + 1];
+	struct fs_file *f;
+
+	set_up(m, true);
+	c->fs->claims->limits.late_orphans = FILES;
+	claim(dir);
+	f = fsc_open(c, fsc_ino(c, dir, "n0"), FS_O_WRITE);
+	fsc_write(f, 0, slice_of(large, sizeof(large)));
+	fs_file_close(f);
+	fsc_file(c, dir, "new", "text");
+	remove_file("new");
+	CHECK_U64_EQ(stats().unreaped, 0);
+	remove_file("n0");
+	pass(HOLD_FOUND_NS / 2);
+	CHECK_U64_EQ(fsx_count(c->x, FS_KIND_BLOCK), FILES - 1);
+}
+
+/* The kernel's requests for rm -rf: GETATTR, LOOKUP, GETATTR, UNLINK, FORGET. */
+FSC_CASE(a_short_removal_costs_two_transactions_a_file)
+{
+	uint64_t requests, writes;
+
+	set_up(m, true);
+	c->fs->claims->limits = default_limits;
+	claim(dir);
+	requests = stats().requests;
+	writes = c->x->writes;
+	for (unsigned i = 0; i < FILES; i++) {
+		int64_t before_ns = fsc_attr(c, dir).mtime_ns;
+
+		remove_file(name_of(i));
+		CHECK_TRUE(fsc_attr(c, dir).mtime_ns > before_ns);
+	}
+	CHECK_OK(fs_drain(c->fs));
+	CHECK_U64_EQ(stats().requests - requests, 2 * FILES);
+	CHECK_U64_EQ(c->x->writes, writes + 2); /* three keys a file exceed one batch */
 }
 
 FSC_CASE(beside_another_mount_only_new_files_go_at_once)
@@ -221,6 +283,9 @@ FSC_CASE(long_reads_pass_the_overlay_by_and_see_its_changes)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(a_lone_mount_reaps_in_the_batch_of_the_unlinks),
+	CHECK_TEST(the_first_orphans_of_each_removal_go_a_second_later),
+	CHECK_TEST(young_and_large_files_do_not_wait_for_that_second),
+	CHECK_TEST(a_short_removal_costs_two_transactions_a_file),
 	CHECK_TEST(beside_another_mount_only_new_files_go_at_once),
 	CHECK_TEST(each_claim_counts_the_mounts_again),
 	CHECK_TEST(a_lookup_keeps_an_orphan_that_the_kernel_knows),

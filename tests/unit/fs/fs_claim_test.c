@@ -594,6 +594,15 @@ CLAIM_CASE(a_session_that_ends_with_nothing_queued_is_harmless)
 	pass(60 * NS_PER_S);
 }
 
+CLAIM_CASE(attributes_from_the_overlay_end_with_the_session)
+{
+	CHECK_U64_EQ(fsc_attr(c, file).size, 3);
+	fsx_end_session(c);
+	fsc_write(fsc_open(m, file, RW), 0, slice_str("longer"));
+	CHECK_U64_EQ(fsc_attr(c, file).size, 6);
+	pass(60 * NS_PER_S);
+}
+
 CLAIM_CASE(a_session_that_ends_with_changes_makes_it_read_only)
 {
 	fsc_file(c, dir, "lost", "text");
@@ -758,6 +767,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_canceled_watch_ends_with_its_time),
 	CHECK_TEST(a_signal_does_not_repeat_a_synced_append),
 	CHECK_TEST(a_session_that_ends_with_nothing_queued_is_harmless),
+	CHECK_TEST(attributes_from_the_overlay_end_with_the_session),
 	CHECK_TEST(a_session_that_ends_with_changes_makes_it_read_only),
 	CHECK_TEST(a_file_whose_removal_was_dropped_opens_again),
 	CHECK_TEST(a_full_store_has_five_seconds),

@@ -103,6 +103,12 @@ void chain__forward(struct kv_chain *ch, struct chain_block *b, const struct cha
 	}
 }
 
+static void take_off_route(struct chain_route *r, uint32_t node)
+{
+	for (uint32_t i = chain__place(r, node); i < GROUP_REPLICAS_MAX; i++)
+		r->nodes[i] = i + 1 < GROUP_REPLICAS_MAX ? r->nodes[i + 1] : 0;
+}
+
 void chain__send_direct(struct kv_chain *ch, struct chain_block *b, struct chain_link *l)
 {
 	uint32_t i = copy_index(b, l);
@@ -111,6 +117,7 @@ void chain__send_direct(struct kv_chain *ch, struct chain_block *b, struct chain
 		return;
 	chain__set_state(b, l, CHAIN_QUEUED);
 	b->copies[i].is_direct = true;
+	take_off_route(&b->route, l->node); /* if the block has not left, no relay repeats it */
 	chain__wake_by(ch, chain__now(ch));
 }
 

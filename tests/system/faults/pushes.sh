@@ -55,6 +55,7 @@ forwards_early() {
 	echo "of $mount bytes, the leader had forwarded $node"
 	[[ $mount -lt 1000000 && $node -gt $((mount / 2)) ]]
 }
+forwards_late() { ! forwards_early; }
 
 test_each_mode() {
 	local cache
@@ -131,7 +132,7 @@ test_a_released_mount() {
 	PAXFS=$LEVEL5 begin strict
 	travels_once write_at 0
 	is_stored
-	if forwards_early; then die "0.5.0 cannot push"; fi
+	until_true 60 forwards_late
 }
 
 # The mount stays while its nodes are upgraded. A closed store would count unknown frames as refusals.
@@ -148,7 +149,7 @@ test_released_nodes() {
 		until_true 60 "$PAXFS" status
 	done
 	if grep -i refused "$T"/data/n?.log | grep -F "$NET.4"; then false; fi
-	if forwards_early; then die "pushes need level 6"; fi
+	until_true 60 forwards_late # below level 6, once the restarted node has caught up
 	"$PAXFS" upgrade --finish
 	until_true 60 forwards_early
 	travels_once write_at 0

@@ -40,7 +40,8 @@ struct kv_chain_io {
 	/* The frame may get lost. The last part may lie in @memory, which may be NULL. */
 	void (*send)(void *ctx, uint32_t node, uint8_t type, const struct slice *parts,
 		     unsigned count, struct counted *memory);
-	/* A plain KV_EXEC, KV_LEASED or KV_PAXOS. May call kv_chain_pack() and kv_chain_holds(). */
+	/* A plain KV_EXEC, KV_LEASED or KV_PAXOS. May call kv_chain_pack() and kv_chain_holds().
+	 * The chain then drops its reference to f->memory, and does not read that again. */
 	void (*deliver)(void *ctx, const struct kv_chain_frame *f);
 };
 

@@ -12,8 +12,9 @@
 
 struct chain_call {
 	TAILQ_ENTRY(chain_call) link;
-	struct kv_chain_frame frame; /* whole, with a reference: it needs no block of the store */
+	struct kv_chain_frame frame; /* whole, with a reference, until it is admitted */
 	struct buf pieces;
+	size_t size;
 	uint32_t group;
 	bool is_admitted; /* it stays until a far front has confirmed, and may race meanwhile */
 	uint32_t missing; /* the fewest copies so far */
@@ -30,11 +31,6 @@ struct standing {
 	uint32_t ready; /* those, and far ones of the front to which all are sent */
 };
 
-static size_t size_of(const struct chain_call *c)
-{
-	return sizeof(*c) + c->frame.memory->buf.cap + c->pieces.cap;
-}
-
 void chain__call_add(struct kv_chain *ch, const struct kv_chain_frame *f, uint32_t group,
 		     struct buf *pieces)
 {
@@ -47,7 +43,8 @@ void chain__call_add(struct kv_chain *ch, const struct kv_chain_frame *f, uint32
 	c->group = group;
 	c->missing = UINT32_MAX;
 	c->born_ns = chain__now(ch);
-	ch->call_bytes += size_of(c);
+	c->size = sizeof(*c) + f->memory->buf.cap + c->pieces.cap;
+	ch->call_bytes += c->size;
 	TAILQ_INSERT_TAIL(&ch->calls, c, link);
 	chain__sign(ch, buf_slice(&c->pieces), f->body);
 	ch->calls_due_ns = 0;
@@ -58,8 +55,8 @@ void chain__call_add(struct kv_chain *ch, const struct kv_chain_frame *f, uint32
 
 static void call_free(struct kv_chain *ch, struct chain_call *c)
 {
-	CHECK(ch->call_bytes >= size_of(c));
-	ch->call_bytes -= size_of(c);
+	CHECK(ch->call_bytes >= c->size);
+	ch->call_bytes -= c->size;
 	TAILQ_REMOVE(&ch->calls, c, link);
 	counted_unref(c->frame.memory);
 	buf_release(&c->pieces);
@@ -201,6 +198,8 @@ static bool advance(struct kv_chain *ch, struct chain_call *c, const struct stan
 		/* A later write of the same keys may have taken the signatures. */
 		chain__sign(ch, buf_slice(&c->pieces), c->frame.body);
 		ch->io->deliver(ch->ctx, &c->frame);
+		counted_unref(c->frame.memory);
+		c->frame = (struct kv_chain_frame){.conn = c->frame.conn};
 	}
 	return is_over;
 }

@@ -1,5 +1,6 @@
 #include "kv/node/node_chain.h"
 
+#include "base/check.h"
 #include "base/err.h"
 #include "kv/node/node_internal.h"
 #include "net/offload.h"
@@ -63,6 +64,24 @@ static void io_send(void *ctx, uint32_t node, uint8_t type, const struct slice *
 	net_lend(n->loop, NULL);
 }
 
+static void lend(struct kv_node *n, uint32_t group, struct counted *memory)
+{
+	if (n->groups[group] && n->groups[group]->replica)
+		kv_replica_lend(n->groups[group]->replica, memory);
+}
+
+/* A restored request has its memory to itself, so it can become the log entry without a copy. */
+static void dispatch(struct kv_node *n, struct node_conn *c, const struct net_frame *f,
+		     struct counted *memory)
+{
+	struct kv_group_request request;
+
+	CHECK(kv_group_request_decode(f->body, &request) == 0);
+	lend(n, request.group, memory->refs == 1 ? memory : NULL);
+	kv__dispatch(n, c, f);
+	lend(n, request.group, NULL);
+}
+
 /* The caller may have lost its rights while the request waited. */
 static void io_deliver(void *ctx, const struct kv_chain_frame *f)
 {
@@ -75,7 +94,7 @@ static void io_deliver(void *ctx, const struct kv_chain_frame *f)
 	if (f->type == KV_PAXOS)
 		kv__hear_paxos(n, c, f->body, f->memory);
 	else
-		kv__dispatch(n, c, &frame);
+		dispatch(n, c, &frame, f->memory);
 }
 
 const struct kv_chain_io kv__chain_io = {

@@ -166,6 +166,9 @@ int kv_replica_dictate(struct kv_replica *r, uint64_t slot, struct slice page, c
 
 /* ---- calls; each is answered by io->reply, at once or later ---- */
 
+/* Until the next such call, a large command that ends @memory stays there. The replica then takes a
+ * reference, and changes @memory after the command's call. Nobody else may use it then. Takes NULL. */
+void kv_replica_lend(struct kv_replica *r, struct counted *memory);
 void kv_replica_exec(struct kv_replica *r, const struct kv_caller *c, struct slice command,
 		     const struct kv_time *t);
 void kv_replica_read(struct kv_replica *r, const struct kv_caller *c, struct slice part,

@@ -22,7 +22,7 @@ struct command { /* waits to be proposed */
 	uint64_t client, sequence; /* of CLIENT */
 	size_t len;
 	uint8_t *data;   /* behind this struct, */
-	struct counted *entry; /* or in the data of an entry that has only this command */
+	struct counted *entry; /* or at its end, behind space for the head of an entry's data */
 };
 STAILQ_HEAD(command_list, command);
 
@@ -120,6 +120,7 @@ struct kv_replica {
 	bool pinned; /* the group has a part of a snapshot */
 	uint64_t imported, prepared_bytes, starved_ns; /* see struct kv_replica_load */
 	uint32_t batch_bytes_max;
+	struct counted *lent; /* see kv_replica_lend */
 	bool no_batching, no_pipelining;
 
 	/* reads */

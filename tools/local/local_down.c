@@ -4,11 +4,13 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/sysmacros.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "mount/mount_watchdog.h"
 #include "tools/cli/caller.h"
 #include "tools/cli/queue_watch.h"
 #include "tools/local/local.h"
@@ -104,6 +106,7 @@ static bool may_unmount(const struct local_store *s)
 struct mounted {
 	const struct local_store *store;
 	unsigned connection;
+	int abort_fd;
 	pid_t pid;
 };
 
@@ -114,7 +117,7 @@ static void abort_mount(const void *ctx)
 	if (!mt->connection)
 		return;
 	(void)kill(mt->pid, SIGTERM); /* after this second signal, it logs what it drops */
-	local_store_abort_mount(mt->store, mt->connection);
+	local_store_abort_mount(mt->store, mt->connection, mt->abort_fd);
 	printf("the mount did not react, so its connection to the kernel was cut\n");
 }
 
@@ -129,7 +132,10 @@ static bool stop_one(const struct local_store *s, uint32_t id, unsigned *stopped
 
 	if (pid) {
 		mt.pid = pid;
+		mt.abort_fd = mt.connection ? fuse_abort_open(makedev(0, mt.connection)) : -1;
 		end = process_stop(path, STOP_NS, abort_mount, &mt);
+		if (mt.abort_fd >= 0)
+			close(mt.abort_fd);
 		*stopped += end != PROCESS_STAYS;
 	}
 	if (end == PROCESS_KILLED)

@@ -322,8 +322,6 @@ int local_store_save(const struct local_store *s, struct msg *m)
 
 /* ---- hanging and dead mounts ---- */
 
-#define CONNECTIONS "/sys/fs/fuse/connections"
-
 unsigned local_store_connection(const struct local_store *s)
 {
 	unsigned found = 0;
@@ -334,28 +332,14 @@ unsigned local_store_connection(const struct local_store *s)
 	return found;
 }
 
-static bool write_abort(unsigned connection)
-{
-	char *path = mem_must_printf(CONNECTIONS "/%u/abort", connection);
-	int fd = open(path, O_WRONLY | O_CLOEXEC);
-	bool done = fd >= 0 && write(fd, "1", 1) == 1;
-
-	if (fd >= 0)
-		close(fd);
-	mem_free(path);
-	return done;
-}
-
 /* MNT_FORCE has FUSE abort the connection of what is mounted; the control file does it for what is
  * not any more, but still open. */
-void local_store_abort_mount(const struct local_store *s, unsigned connection)
+void local_store_abort_mount(const struct local_store *s, unsigned connection, int abort_fd)
 {
 	if (local_store_connection(s) == connection)
 		(void)umount2(s->mount, MNT_FORCE | MNT_DETACH | UMOUNT_NOFOLLOW);
-	if (write_abort(connection) || mount("none", CONNECTIONS, "fusectl", 0, NULL) != 0)
-		return;
-	(void)write_abort(connection); /* nobody had mounted them */
-	(void)umount2(CONNECTIONS, MNT_DETACH);
+	if (abort_fd >= 0)
+		(void)!write(abort_fd, "1", 1);
 }
 
 static bool mount_is_dead(const char *path)

@@ -73,8 +73,8 @@ bool local_store_mount_runs(const struct local_store *s); /* the process of the 
 unsigned local_store_connection(const struct local_store *s);
 /* A mount whose process does not end: every call on it fails from now on, and whoever waits in the
  * kernel for an answer of that process goes on. Also when it has been taken off its place already.
- */
-void local_store_abort_mount(const struct local_store *s, unsigned connection);
+ * @abort_fd is from fuse_abort_open() while it was mounted: any mount may get its number later. */
+void local_store_abort_mount(const struct local_store *s, unsigned connection, int abort_fd);
 /* Takes away what a mount process that died has left at the mount point: until then everything
  * there fails with ENOTCONN. Nothing else is unmounted. */
 void local_store_drop_dead_mount(const struct local_store *s);

@@ -216,4 +216,22 @@ test_an_interrupted_start_can_be_repeated() {
 			$(sed -n "$(($(wc -l <"$T/points") * at / 5))p" "$T/points")
 	done
 }
+waits_for_a_process() { find "/proc/$1/fd" -lname '*pidfd*' | grep -q .; }
+# The kernel gives the number of a finished connection to the next mount.
+test_down_cuts_no_other_mount() {
+	local down rc=0
+	"$PAXFS" local up --data "$T/slow/data" --mount "$T/slow/mnt" --groups 1
+	"$PROG/coherence" hold "$(server_of "$(cut -d' ' -f1 "$T/slow/data/mount.pid")")" >"$T/hold" 2>&1 3>&- &
+	until_true 10 grep held "$T/hold"
+	"$PAXFS" local down --force --data "$T/slow/data" >"$T/down" &
+	down=$!
+	until_true 10 waits_for_a_process $down
+	umount -cil "$T/slow/mnt"
+	"$PAXFS" local up --data "$T/next/data" --mount "$T/next/mnt" --groups 1
+	wait $down && mkdir "$T/next/mnt/works" || rc=$?
+	"$PAXFS" local down --force --data "$T/next/data"
+	grep 'did not react' "$T/down"
+	[ $rc = 0 ]
+}
+
 run_tests

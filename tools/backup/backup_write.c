@@ -6,16 +6,26 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "base/random.h"
 #include "base/u64.h"
 #include "tools/backup/backup_internal.h"
 
 #define WHOLE UINT32_MAX
 
 struct known { /* contents that an earlier archive has */
-	uint64_t data_id, data_version, size, offset;
+	uint64_t data_id, version, size, offset;
 	uint32_t first_run, crc;
 	uint32_t sequence, run_count; /* WHOLE: there is no hole, and the run is not kept */
 };
+
+/* A store that runs from old copies of all its disks gives the same data versions to other writes.
+ * Their times tell them apart. One number for both saves memory. */
+static uint64_t version_of(const struct fs_attr *a)
+{
+	uint64_t mtime_ns = (uint64_t)a->mtime_ns;
+
+	return a->data_version ^ splitmix64(&mtime_ns);
+}
 
 struct writing {
 	struct backup_job *job;
@@ -57,7 +67,7 @@ static void remember(struct writing *w, const struct backup_reader *r)
 	if (!r->place.has_crc && r->place.sequence >= w->crcs_from)
 		w->crcs_from = r->place.sequence + 1;
 	w->known[w->known_count++] = (struct known){.data_id = a->data_id,
-						    .data_version = a->data_version,
+						    .version = version_of(a),
 						    .size = a->size,
 						    .offset = r->place.offset,
 						    .first_run = (uint32_t)first_run,
@@ -110,7 +120,7 @@ static const struct known *find_known(const struct writing *w, const struct fs_t
 	if (w->known && S_ISREG(e->attr.mode) && !e->link)
 		k = bsearch(&(struct known){.data_id = e->attr.data_id}, w->known, w->known_count,
 			    sizeof(*k), by_data_id);
-	return k && k->data_version == e->attr.data_version && k->size == e->attr.size ? k : NULL;
+	return k && k->version == version_of(&e->attr) && k->size == e->attr.size ? k : NULL;
 }
 
 static unsigned wants(void *ctx, const struct fs_tree_entry *e)

@@ -437,4 +437,24 @@ test_an_interrupted_backup_leaves_nothing() {
 	until_true 60 no_snapshot
 }
 
+other_down() { "$PAXFS" local down --force --data "$OTHER/data"; }
+write_and_back_up() { # write_and_back_up TEXT OPTION...: to $T/TEXT
+	"$PAXFS" local up --data "$OTHER/data" --mount "$OTHER/mnt"
+	echo "$1" | dd of="$OTHER/mnt/reset/f" conv=notrunc status=none
+	"$PAXFS" backup --endpoints "$(cat "$OTHER/data/endpoints")" --path /reset "$T/$1" "${@:2}"
+	other_down
+}
+# Both writes give the file the same data version.
+test_a_store_from_old_disk_images() {
+	mkdir "$OTHER/mnt/reset"
+	echo AAAA >"$OTHER/mnt/reset/f"
+	other_down
+	cp -a "$OTHER/data" "$T/image"
+	write_and_back_up BBBB
+	rm -r "$OTHER/data"
+	mv "$T/image" "$OTHER/data"
+	write_and_back_up CCCC --base "$T/BBBB"
+	[ "$(tar -xOf "$T/CCCC" --exclude .paxfs-manifest)" = CCCC ]
+}
+
 run_tests

@@ -75,6 +75,7 @@ struct kv_rescue {
 	bool resumed;			/* an earlier run has not finished */
 	bool salvaged;			/* a survivor has given up a block, and halted itself */
 	bool repeated;			/* an earlier run has given up all of these dead */
+	bool lossless;			/* see kv_rescue_renumber() */
 	struct kv_halt halt;
 	uint32_t mark; /* the highest of the survivors, from level 3 on; else 0 */
 	uint64_t epoch;
@@ -93,6 +94,10 @@ int kv_rescue_gather(struct kv_rescue *r, struct msg *m);
 /* Founds the new epochs, and lets the survivors serve. */
 int kv_rescue_finish(struct kv_rescue *r, struct msg *m);
 void kv_rescue_free(struct kv_rescue *r); /* takes NULL */
+
+/* A whole rescue without dead nodes, if the cluster number is below @least, or if such a rescue has
+ * left nodes halted. ERR_CONDITION: a node is silent, or a group could lose changes. */
+int kv_rescue_renumber(const struct kv_rescue_config *cfg, uint32_t least, struct msg *m);
 
 /* ---- rescue_plan.c: pure ---- */
 

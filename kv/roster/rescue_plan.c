@@ -243,7 +243,8 @@ void kv_rescue_roster(const struct kv_rescue *r, struct kv_roster *out)
 	out->replicated = kv_roster_was_replicated(out);
 	out->rescue.token = r->halt.token;
 	out->rescue.epoch = r->epoch;
-	leap_ids(out);
+	if (!r->lossless)
+		leap_ids(out);
 	for (uint32_t i = 0; i < out->group_count; i++) {
 		const struct kv_members *members = &r->groups[i].members;
 		struct kv_roster_group *g = &out->groups[i];

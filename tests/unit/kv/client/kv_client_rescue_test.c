@@ -246,6 +246,51 @@ static void rule_06_a_majority_keeps_its_members(void)
 	CHECK_U64_EQ(founding.inodes, 0);
 }
 
+static uint32_t least_number;
+
+static void renumbering(struct kcf *f)
+{
+	(void)f;
+	outcome = kv_rescue_renumber(&cfg, least_number, &why);
+}
+
+static int renumber(uint32_t least)
+{
+	least_number = least;
+	kcf_run(&k, renumbering);
+	return outcome;
+}
+
+static void rule_25_a_new_number_loses_nothing(void)
+{
+	for (uint32_t id = 1; id <= NODES; id++)
+		survives(id, 1, "1a");
+	CHECK_OK(renumber(0));
+	nodes[5].up = false;
+	CHECK_ERR(renumber(1), ERR_CONDITION);
+	CHECK_CONTAINS(why.text, "node 5 does not answer at 5: start it, or replace");
+	nodes[5].up = true;
+	nodes[2].x.sound = nodes[3].x.sound = false;
+	CHECK_ERR(renumber(1), ERR_CONDITION);
+	CHECK_FALSE(nodes[1].look.halted);
+	nodes[2].x.sound = true;
+	CHECK_OK(renumber(1));
+	CHECK_U64_EQ(KV_CLUSTER_NUMBER(released.version), 1);
+	CHECK_U64_EQ(released.rescue.last_id, 0);
+}
+
+static void rule_25_halted_nodes_are_released(void)
+{
+	for (uint32_t id = 1; id <= NODES; id++)
+		survives(id, 1, "1a");
+	nodes[1].look.halted = true;
+	nodes[1].look.halt = (struct kv_halt){.token = 98, .number = 1}; /* a salvage */
+	CHECK_ERR(renumber(1), ERR_CONDITION);
+	nodes[1].look.halt.token = 99;
+	CHECK_OK(renumber(0));
+	CHECK_U64_EQ(KV_CLUSTER_NUMBER(released.version), 2);
+}
+
 /* Value x is value b without a block. */
 static void has_salvaged(uint32_t id)
 {
@@ -564,6 +609,8 @@ static const struct check_test tests[] = {
 	T(rule_22_another_log_may_confirm),
 	T(rule_22_a_damaged_copy_hands_over_its_log),
 	T(rule_22_a_damaged_copy_must_show_its_log),
+	T(rule_25_a_new_number_loses_nothing),
+	T(rule_25_halted_nodes_are_released),
 	T(rule_04_a_salvaged_heir_needs_consent),
 	T(all_survivors_take_the_highest_mark),
 	T(doubts_show_before_the_operator_confirms),

@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "fs/handover/handover_internal.h"
+#include "fs/hold/fs_inherit.h"
 #include "fs/lock/lock_internal.h"
 #include "kv/kv.h"
 
@@ -234,15 +235,26 @@ static void adopt_orphan(struct fs *fs, fs_ino ino)
 		fs__orphan_later(fs, ino);
 }
 
+static bool is_inherited(const struct sweep *s, uint64_t number)
+{
+	for (uint32_t i = 0; i < s->dead.count; i++)
+		if (s->dead.v[i] >= (HOLD_OTHER_SITE | (volume_strip(number) & FS_COUNTER_MASK)))
+			return true;
+	return false;
+}
+
 /* Whose session has ended. Without one were commands: what they staged may be in use. */
-static void take_found(struct fs *fs, const struct fs_key *key, const struct txn_value *v,
+static void take_found(struct sweep *s, const struct fs_key *key, const struct txn_value *v,
 		       const struct hold_list *sessions)
 {
+	struct fs *fs = s->fs;
 	struct fs_key_parts p;
 	struct fs_reap g;
 
-	if (v->status || fs__reap_decode(v->value, &g) || !fs__key_parse(fs__key_slice(key), &p) ||
-	    has(sessions, g.session) || (g.session == 0 && g.what == FS_REAP_STAGED))
+	if (v->status || fs__reap_decode(v->value, &g) || !fs__key_parse(fs__key_slice(key), &p))
+		return;
+	if (!is_inherited(s, p.number) &&
+	    (has(sessions, g.session) || (g.session == 0 && g.what == FS_REAP_STAGED)))
 		return;
 	if (g.what == FS_REAP_INODE)
 		adopt_orphan(fs, p.number);
@@ -300,7 +312,7 @@ static int look_at_found(struct sweep *s)
 		if (s->found[i].b[FS_KEY_HEAD - 1] == FS_KIND_LOCK)
 			take_locks(s->fs, &s->found[i], fs__op_value(&op, i), &sessions);
 		else
-			take_found(s->fs, &s->found[i], fs__op_value(&op, i), &sessions);
+			take_found(s, &s->found[i], fs__op_value(&op, i), &sessions);
 	fs__op_end(&op);
 	hold__release(&sessions);
 	s->count = 0;

@@ -1,4 +1,5 @@
 /* Many mounts: lazy cursors, and one sweep for all dead ones. */
+#include "fs/hold/fs_inherit.h"
 #include "fs/hold/hold.h"
 #include "tests/lib/fs_case.h"
 
@@ -226,7 +227,45 @@ FSC_CASE(an_unlucky_survivor_still_looks_for_dead_mounts)
 	expect_orphans(m, 5 * HOLD_LOOK_NS, 0);
 }
 
+static void stage(struct fsx_mount *m)
+{
+	uint64_t counter;
+	struct fs_op op;
+
+	CHECK_OK(fs__ino_next(m->fs, &counter));
+	fs__op_begin(&op, m->fs);
+	fs__put_reap(&op, fs__number(7, counter), FS_REAP_STAGED);
+	CHECK_OK(fs__op_exec(&op));
+	fs__op_end(&op);
+}
+
+/* The session of `m` stands for one of the other site, whose id a living mount has here. */
+FSC_CASE(a_promotion_reaps_only_inherited_garbage)
+{
+	fs_ino ino = fsc_file(m, ROOT, "old", "text");
+	size_t mounts = fsx_count(m->x, FS_KIND_MOUNT);
+	struct fsx_mount *later;
+	struct fs_file *file;
+
+	stage(m);
+	CHECK_OK(fs_inherit_garbage(&m->fs->b));
+	later = fsx_mount(m->x);
+	later->fs->holds->cleaning = true;
+	stage(later);
+	file = fsc_open(later, ino, FS_O_READ);
+	CHECK_OK(fsc_unlink(later, ROOT, "old"));
+	expect_orphans(m, 0, 3);
+	expect_orphans(m, 60 * NS_PER_S, 2);
+	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_MOUNT), mounts + 1);
+	fsc_contents(later, ino, "text");
+	fs_file_close(file);
+	expect_orphans(m, 5 * NS_PER_S, 1);
+	die(later);
+	expect_orphans(m, 60 * NS_PER_S, 0);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(a_promotion_reaps_only_inherited_garbage),
 	CHECK_TEST(an_unlucky_survivor_still_looks_for_dead_mounts),
 	CHECK_TEST(a_crowd_shares_the_looks_for_dead_mounts),
 	CHECK_TEST(idle_mounts_do_not_multiply_deletes),

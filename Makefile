@@ -58,6 +58,7 @@ ROOMS_fs := fs/*/*.c
 ROOMS_txn := txn/machine/*.c
 ROOMS_kv := kv/roster/*.c kv/roster/plan/*.c kv/access/*.c kv/space/*.c kv/repair/*.c kv/chain/*.c
 ROOMS_kv_node := kv/node/*/*.c
+ROOMS_admin := admin/*/*.c
 ROOMS_observe := observe/*/*.c
 ROOMS_mount := mount/*/*.c
 DEPS_base :=

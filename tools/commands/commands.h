@@ -15,6 +15,7 @@ int cmd_mount(int argc, char **argv);
 int cmd_umount(int argc, char **argv);
 int cmd_txn(int argc, char **argv);
 int cmd_snapshot(int argc, char **argv);
+int cmd_mirror(int argc, char **argv);
 int cmd_status(int argc, char **argv);
 int cmd_nodes(int argc, char **argv);
 int cmd_groups(int argc, char **argv);

@@ -1,0 +1,77 @@
+/* Brings a standby from one snapshot of its source to the next (README.md).
+ * All calls block the calling fiber. After an error, @m says why, and the call can be repeated. */
+#ifndef PAXFS_ADMIN_MIRROR_H
+#define PAXFS_ADMIN_MIRROR_H
+
+#include "admin/mirror/mirror_copy.h"
+#include "kv/site.h"
+
+enum mirror_phase {	  /* kv_site.phase: what the live keys are. These numbers are stored. */
+	MIRROR_IDLE,	  /* those of the latest step; none before the first */
+	MIRROR_COPYING,	  /* `next` below the cursor; from there on, each is `base` or `next` */
+	MIRROR_COMPARING, /* `next` below the cursor; from there on, anything */
+	MIRROR_TORN,	  /* anything */
+};
+
+struct mirror { /* the caller sets the first part, and zeroes the rest */
+	struct kv_client_config config; /* of the standby; what it points to is borrowed */
+	struct kv_client *source;	/* borrowed; only mirror_step needs it */
+	uint64_t rate;			/* bytes a second; 0: no limit */
+	/* Hears of each saved cursor, and must not block. May be NULL. */
+	void (*progress)(struct mirror *mi);
+
+	struct kv_client *standby; /* owned; after mirror_connect */
+	struct kv_site site;	   /* the record, as last read or written */
+	bool is_writer;
+	bool repairs;
+	uint64_t session; /* with which it last took over; outlasts mirror_close */
+
+	struct mirror_outcome { /* of the last mirror_step */
+		char name[KV_SNAP_NAME_MAX + 1];
+		struct mirror_counts copied, undone;
+		bool resumed; /* its moment lies before the call */
+		bool compared;
+	} step;
+};
+
+/* Opens `standby` if need be, and reads `site`. It finishes a cut rise of the cluster number. */
+int mirror_connect(struct mirror *mi, struct msg *m);
+/* Connects, reaches the number `site.renumber`, and becomes the only writer. That may replace
+ * `standby`. After a rescue the phase is TORN. ERR_INVAL: the store is no standby.
+ * ERR_LOCKED: another program has taken over from this one, and its session lives. */
+int mirror_take_over(struct mirror *mi, struct msg *m);
+/* Ends the session. Call it after each error of a writer: one of its writes may be under way. */
+void mirror_close(struct mirror *mi);
+
+int mirror_abandon(struct mirror *mi, struct msg *m); /* for the writer: stores `site` as TORN */
+/* For the writer: makes the live keys those of `site.latest_id`, and the phase IDLE. It needs no
+ * source, and takes no snapshot. ERR_STALE: there is no such snapshot. */
+int mirror_undo(struct mirror *mi, struct msg *m);
+
+/* May the connected standby follow `source`? ERR_INVAL if not. It changes nothing. */
+int mirror_check_source(struct mirror *mi, struct msg *m);
+/* For the writer: tells the source of this standby, unless a step under way has done so. */
+int mirror_register(struct mirror *mi, struct msg *m);
+/* Takes over, and finishes one step: the one under way, or else a new one. After an error, call
+ * mirror_fail or mirror_close. ERR_PERM: the state is not STANDBY. */
+int mirror_step(struct mirror *mi, struct msg *m);
+int mirror_repair(struct mirror *mi, struct msg *m); /* a new step that trusts no common snapshot */
+void mirror_fail(struct mirror *mi, const struct msg *why); /* records it if it can, and closes */
+
+uint32_t mirror_percent(struct slice cursor); /* of all places */
+
+/* ---- verifying; it changes neither store, and a follower may run beside it ---- */
+
+struct mirror_verify { /* the caller sets the first part, and zeroes the rest */
+	struct kv_client *source, *standby; /* borrowed */
+	void (*progress)(struct mirror_verify *v, struct slice cursor); /* may be NULL */
+
+	uint64_t keys, bytes; /* that the source has */
+	uint64_t wrong;	      /* keys that the standby lacks, or has with another value */
+	uint64_t surplus;     /* keys that only the standby has */
+};
+
+/* Compares the latest step with its snapshot of the source. ERR_STALE: one of them is gone. */
+int mirror_verify(struct mirror_verify *v, struct msg *m);
+
+#endif

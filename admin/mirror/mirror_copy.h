@@ -1,0 +1,28 @@
+/* Writes the differences between two states into the standby's live keys (README.md, "Copying"). */
+#ifndef PAXFS_ADMIN_MIRROR_COPY_H
+#define PAXFS_ADMIN_MIRROR_COPY_H
+
+#include "admin/mirror/mirror_list.h"
+
+struct mirror_counts {
+	uint64_t puts, deletes;
+	uint64_t bytes; /* of their keys and values */
+};
+
+struct mirror_copy { /* all borrowed */
+	struct mirror_state have, want;
+	struct kv_client *standby;
+	struct slice from;
+	uint64_t rate; /* bytes a second; 0: no limit */
+	bool only_deletes;
+	/* All keys below @cursor are stored. An error ends the copy. May be NULL. */
+	int (*save)(void *ctx, struct slice cursor, struct msg *m);
+	void *ctx;
+	struct mirror_counts *stored; /* the copy adds to it */
+};
+
+/* ERR_STALE: a snapshot is gone, and all writes have ended. After any other error, a write may still
+ * land until the standby's session is closed. */
+int mirror_copy(const struct mirror_copy *job, struct msg *m);
+
+#endif

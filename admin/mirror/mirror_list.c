@@ -1,0 +1,284 @@
+#include "admin/mirror/mirror_list.h"
+
+#include "base/check.h"
+#include "base/err.h"
+#include "base/fiber_group.h"
+#include "base/mem.h"
+
+#define LISTERS	     16u
+#define HELD_BYTES   (32u << 10)  /* a lister with so much waits for the reader */
+#define AHEAD_EFFORT (128u << 10) /* of a page that the reader does not need yet */
+#define PAGE_BYTES   (1u << 20)	  /* of the others: the reader has one, and one is under way */
+
+_Static_assert((HELD_BYTES + AHEAD_EFFORT) * LISTERS + 2 * PAGE_BYTES <= MIRROR_LIST_BYTES_MAX,
+	       "a cut wastes all pages that were read ahead");
+
+struct lister { /* a fiber that lists one shard of the wanted state */
+	struct mirror_list *list;
+	struct kv_pager pager;
+	struct mirror_page page; /* the reader has not taken it yet */
+	bool has_page, has_ended;
+};
+
+struct mirror_list {
+	struct mirror_state have, want;
+	uint64_t salt;
+	struct lister listers[LISTERS]; /* a ring, in the order of keys */
+	uint32_t finished, started;
+	struct buf unassigned; /* where the next lister begins */
+	bool all_started;
+	struct mirror_page page; /* the reader's */
+	struct fiber_group fibers;
+	struct fiber_cond changed;
+	int err;
+	const char *failed_site;
+};
+
+int mirror_blame(struct msg *m, int err, const char *site)
+{
+	if (err == ERR_NOSPACE)
+		return msg_set(m, err, "the %s is full: remove snapshots there, or add disks", site);
+	if (err == ERR_CORRUPT)
+		return msg_set(m, err, "the %s has damaged data: run `paxfs scrub` there", site);
+	if (err == ERR_STALE)
+		return msg_set(m, err, "the %s has lost a snapshot of the mirror", site);
+	if (err == ERR_TIMEOUT || err == ERR_UNREACHABLE)
+		return msg_set(m, err, "the %s does not answer: see `paxfs health` there", site);
+	return err ? msg_set(m, err, "the %s: %s", site, err_text(err)) : 0;
+}
+
+/* The first error stops all listers. */
+static int note(struct mirror_list *l, int err, const struct mirror_state *s)
+{
+	if (err && !l->err) {
+		l->err = err;
+		l->failed_site = s->site;
+		fiber_cond_broadcast(&l->changed);
+	}
+	return l->err;
+}
+
+static void set_key(struct buf *to, struct slice key)
+{
+	(void)buf_set(to, key);
+	buf_must(to);
+}
+
+/* ---- pages ---- */
+
+static void add_item(struct lister *s, struct kv_page_item item)
+{
+	struct buf *out = &s->page.items;
+
+	enc_bytes(out, item.key);
+	enc_bool(out, item.exists);
+	enc_u64(out, item.exists ? item.size : 0);
+	enc_bytes(out, item.value);
+	buf_must(out);
+}
+
+bool mirror_item_decode(struct dec *d, struct kv_page_item *out)
+{
+	if (dec_rest(d).len == 0)
+		return false;
+	out->key = dec_bytes(d, SIZE_MAX);
+	out->exists = dec_bool(d);
+	out->size = dec_u32(d);
+	out->value = dec_bytes(d, SIZE_MAX);
+	CHECK(!d->err);
+	return true;
+}
+
+static void offer(struct lister *s, struct slice cursor)
+{
+	struct mirror_list *l = s->list;
+
+	set_key(&s->page.cursor, cursor);
+	s->has_page = true;
+	fiber_cond_broadcast(&l->changed);
+	while (!l->err && s->page.items.len >= HELD_BYTES)
+		fiber_cond_wait_uninterruptible(&l->changed);
+}
+
+static void page_release(struct mirror_page *p)
+{
+	buf_release(&p->items);
+	buf_release(&p->cursor);
+	*p = (struct mirror_page){0};
+}
+
+static void open_pager(struct kv_pager *p, const struct mirror_state *s, struct slice from,
+		       struct slice to)
+{
+	kv_pager_init(p, s->client, from, to);
+	p->skipped_kinds = KV_KINDS_OF_SITE;
+}
+
+/* ---- one store ---- */
+
+static void list_changes(struct lister *s)
+{
+	struct mirror_list *l = s->list;
+
+	s->pager.effort = s == &l->listers[l->finished % LISTERS] ? 0 : AHEAD_EFFORT;
+	if (note(l, kv_changes_next(&s->pager, l->have.id, l->want.id), &l->want) != 0)
+		return;
+	for (uint32_t i = 0; i < s->pager.count; i++)
+		add_item(s, s->pager.items[i]);
+}
+
+/* ---- two stores ---- */
+
+struct hashes {
+	const struct mirror_state *state;
+	struct kv_pager pager;
+	uint32_t taken;
+};
+
+/* NULL at the end, and after an error. */
+static const struct kv_page_item *peek(struct mirror_list *l, struct hashes *h)
+{
+	while (!l->err && h->taken == h->pager.count && !h->pager.done) {
+		h->taken = 0;
+		(void)note(l, kv_hashes_next(&h->pager, h->state->id, l->salt), h->state);
+	}
+	return l->err || h->taken == h->pager.count ? NULL : &h->pager.items[h->taken];
+}
+
+static void merge_hashes(struct lister *s, struct slice from, struct slice to)
+{
+	struct mirror_list *l = s->list;
+	struct hashes have = {.state = &l->have}, want = {.state = &l->want};
+
+	open_pager(&have.pager, have.state, from, to);
+	open_pager(&want.pager, want.state, from, to);
+	for (;;) {
+		const struct kv_page_item *old = peek(l, &have), *new = peek(l, &want);
+		int order;
+
+		if (l->err || (!old && !new))
+			break;
+		order = !old ? 1 : !new ? -1 : slice_cmp(old->key, new->key);
+		if (s->page.items.len >= HELD_BYTES)
+			offer(s, order < 0 ? old->key : new->key);
+		if (order < 0)
+			add_item(s, (struct kv_page_item){.key = old->key});
+		else if (order > 0 || !slice_eq(old->value, new->value))
+			add_item(s, (struct kv_page_item){new->key, true, new->size, {0}});
+		have.taken += order <= 0;
+		want.taken += order >= 0;
+	}
+	kv_pager_release(&have.pager);
+	kv_pager_release(&want.pager);
+}
+
+static void compare_range(struct lister *s, struct slice from, struct slice to)
+{
+	const struct kv_digest *wanted = &s->pager.digest;
+	struct mirror_list *l = s->list;
+	struct kv_digest own = {0};
+	struct kv_pager p;
+
+	open_pager(&p, &l->have, from, to);
+	if (note(l, kv_digest_rest(&p, l->have.id, l->salt, &own), &l->have) == 0 &&
+	    (own.sum != wanted->sum || own.keys != wanted->keys))
+		merge_hashes(s, from, to);
+	kv_pager_release(&p);
+	s->page.compared.keys += wanted->keys;
+	s->page.compared.bytes += wanted->bytes;
+}
+
+static void list_differences(struct lister *s)
+{
+	struct mirror_list *l = s->list;
+	struct buf from = BUF_INIT;
+
+	set_key(&from, buf_slice(&s->pager.cursor));
+	if (note(l, kv_digest_next(&s->pager, l->want.id, l->salt), &l->want) == 0)
+		compare_range(s, buf_slice(&from), buf_slice(&s->pager.cursor));
+	buf_release(&from);
+}
+
+/* ---- listers ---- */
+
+static void lister_main(void *arg)
+{
+	struct lister *s = arg;
+	struct mirror_list *l = s->list;
+
+	while (!l->err && !s->pager.done) {
+		if (l->have.client == l->want.client)
+			list_changes(s);
+		else
+			list_differences(s);
+		if (!s->pager.done)
+			offer(s, buf_slice(&s->pager.cursor));
+	}
+	set_key(&s->page.cursor, buf_slice(&s->pager.cursor));
+	kv_pager_release(&s->pager);
+	s->has_page = s->has_ended = true;
+	fiber_cond_broadcast(&l->changed);
+}
+
+static void start_lister(struct mirror_list *l)
+{
+	struct lister *s = &l->listers[l->started++ % LISTERS];
+	struct slice end;
+
+	*s = (struct lister){.list = l};
+	kv_client_range(l->want.client, buf_slice(&l->unassigned), &end);
+	l->all_started = end.len == 0 || end.p[0] >= TXN_PLACES >> 8;
+	open_pager(&s->pager, &l->want, buf_slice(&l->unassigned), end);
+	set_key(&l->unassigned, end);
+	if (fiber_group_start(&l->fibers, fiber_sched_self(), lister_main, s) != 0) {
+		kv_pager_release(&s->pager);
+		(void)note(l, ERR_NOMEM, &l->want);
+	}
+}
+
+struct mirror_list *mirror_list_new(struct mirror_state have, struct mirror_state want,
+				    struct slice from)
+{
+	struct mirror_list *l = mem_must_alloc(sizeof(*l));
+
+	l->have = have;
+	l->want = want;
+	l->salt = env_random(fiber_env());
+	set_key(&l->unassigned, from);
+	return l;
+}
+
+int mirror_list_next(struct mirror_list *l, const struct mirror_page **out, struct msg *m)
+{
+	struct lister *s = &l->listers[l->finished % LISTERS];
+
+	CHECK(!l->page.is_last);
+	while (!l->err && !l->all_started && l->started - l->finished < LISTERS)
+		start_lister(l);
+	while (!l->err && !s->has_page)
+		(void)note(l, fiber_cond_wait(&l->changed, FIBER_NO_DEADLINE), &l->want);
+	if (l->err)
+		return mirror_blame(m, l->err, l->failed_site);
+	CHECK(slice_cmp(buf_slice(&l->page.cursor), buf_slice(&s->page.cursor)) <= 0);
+	page_release(&l->page);
+	l->page = s->page;
+	s->page = (struct mirror_page){0};
+	s->has_page = false;
+	l->finished += s->has_ended;
+	l->page.is_last = l->all_started && l->finished == l->started;
+	fiber_cond_broadcast(&l->changed);
+	*out = &l->page;
+	return 0;
+}
+
+void mirror_list_free(struct mirror_list *l)
+{
+	(void)note(l, ERR_CANCELED, &l->want);
+	fiber_group_interrupt(&l->fibers);
+	fiber_group_join(&l->fibers);
+	for (uint32_t i = 0; i < LISTERS; i++)
+		page_release(&l->listers[i].page);
+	page_release(&l->page);
+	buf_release(&l->unassigned);
+	mem_free(l);
+}

@@ -1,0 +1,181 @@
+/* The standby's side alone: becoming its writer, and undoing half a step. */
+#include "admin/mirror/mirror.h"
+#include "base/check.h"
+#include "base/err.h"
+#include "base/fiber.h"
+#include "kv/roster/rescue.h"
+#include "kv/session.h"
+
+#define RENUMBER_NS (60 * NS_PER_S) /* for each request; a halting node flushes first */
+
+static uint32_t own_number(struct mirror *mi)
+{
+	return KV_CLUSTER_NUMBER(kv_client_layout(mi->standby)->version);
+}
+
+void mirror_close(struct mirror *mi)
+{
+	kv_client_close(mi->standby);
+	mi->standby = NULL;
+	mi->is_writer = false;
+}
+
+/* ---- connecting ---- */
+
+static int read_site(struct mirror *mi, struct msg *m)
+{
+	uint64_t version = mi->site.version;
+	int err = mi->standby ? 0 : kv_client_open(&mi->config, &mi->standby, m);
+
+	if (!err)
+		err = kv_site_get(mi->standby, &mi->site, m);
+	if (err || mi->site.version != version || kv_client_id(mi->standby) != mi->site.writer ||
+	    kv_client_session_lost(mi->standby))
+		mi->is_writer = false;
+	return err;
+}
+
+static int renumber(struct mirror *mi, uint32_t least, struct msg *m)
+{
+	const struct kv_rescue_config cfg = {.transport = mi->config.transport,
+					     .env = mi->config.env,
+					     .endpoints = mi->config.endpoints,
+					     .timeout_ns = RENUMBER_NS};
+
+	mirror_close(mi);
+	return kv_rescue_renumber(&cfg, least, m);
+}
+
+int mirror_connect(struct mirror *mi, struct msg *m)
+{
+	int err = read_site(mi, m);
+	struct msg why = {""};
+
+	if ((err == ERR_TIMEOUT || err == ERR_UNREACHABLE) && renumber(mi, 0, &why) == 0)
+		err = read_site(mi, m);
+	return err;
+}
+
+/* ---- taking over ---- */
+
+/* Two programs that took over from each other in turn would never finish a step. */
+static int yield_to_successor(struct mirror *mi, struct msg *m)
+{
+	struct buf key = BUF_INIT;
+	struct txn_result r;
+	struct txn_mini q;
+	int err;
+
+	if (!mi->session || mi->site.writer <= mi->session)
+		return 0;
+	txn_mini_init(&q);
+	txn_result_init(&r);
+	kv_session_key(&key, mi->site.writer);
+	buf_must(&key);
+	txn_if_absent(&q, buf_slice(&key));
+	err = txn_exec(kv_client_executor(mi->standby), &q, &r);
+	txn_result_release(&r);
+	txn_mini_release(&q);
+	buf_release(&key);
+	if (err == ERR_CONDITION)
+		return msg_set(m, ERR_LOCKED, "another `paxfs mirror` command has taken over");
+	return mirror_blame(m, err, "standby");
+}
+
+static int become_writer(struct mirror *mi, struct msg *m)
+{
+	int err = yield_to_successor(mi, m);
+
+	if (err)
+		return err;
+	err = kv_site_take_over(mi->standby, &mi->site, m);
+	if (kv_client_id(mi->standby))
+		mi->session = kv_client_id(mi->standby);
+	mi->is_writer = !err;
+	return err;
+}
+
+int mirror_abandon(struct mirror *mi, struct msg *m)
+{
+	CHECK(mi->is_writer);
+	mi->site.phase = MIRROR_TORN;
+	mi->site.next = (struct kv_site_step){0};
+	mi->site.cursor_len = 0;
+	return kv_site_put(mi->standby, &mi->site, m);
+}
+
+/* A rescue may have set back any group, and also the record. Then the phase says nothing. */
+static int notice_rescue(struct mirror *mi, struct msg *m)
+{
+	if (mi->site.number == own_number(mi))
+		return 0;
+	mi->site.number = own_number(mi);
+	return mirror_abandon(mi, m);
+}
+
+int mirror_take_over(struct mirror *mi, struct msg *m)
+{
+	int err = mirror_connect(mi, m);
+
+	if (!err && kv_site_is_standby(&mi->site) && mi->site.renumber > own_number(mi)) {
+		err = renumber(mi, mi->site.renumber, m);
+		if (!err)
+			err = read_site(mi, m);
+	}
+	if (!err && !mi->is_writer)
+		err = become_writer(mi, m);
+	if (!err && mi->site.renumber > own_number(mi))
+		err = msg_set(m, ERR_BUSY, "the cluster number has not risen yet; try again");
+	if (!err && mi->site.phase > MIRROR_TORN)
+		err = msg_set(m, ERR_UNSUPPORTED, "a newer version of paxfs has begun this step");
+	return err ? err : notice_rescue(mi, m);
+}
+
+/* ---- undoing ---- */
+
+/* The deletions go first, because they free the space that a full standby needs for the rest. */
+static int restore_latest(struct mirror *mi, struct msg *m)
+{
+	struct mirror_copy job = {.have = {mi->standby, KV_STATE_LIVE, "standby"},
+				  .want = {mi->standby, mi->site.latest_id, "standby"},
+				  .standby = mi->standby,
+				  .only_deletes = true,
+				  .stored = &mi->step.undone};
+	int err = mirror_copy(&job, m);
+
+	job.only_deletes = false;
+	return err ? err : mirror_copy(&job, m);
+}
+
+int mirror_undo(struct mirror *mi, struct msg *m)
+{
+	int err;
+
+	CHECK(mi->is_writer);
+	if (mi->site.phase == MIRROR_IDLE)
+		return 0;
+	if (!mi->site.latest_id)
+		return msg_set(m, ERR_STALE, "the standby has no finished step");
+	err = mirror_abandon(mi, m);
+	if (!err)
+		err = restore_latest(mi, m);
+	if (err)
+		return msg_wrap(m, err, "cannot undo half a step");
+	mi->site.phase = MIRROR_IDLE;
+	return kv_site_put(mi->standby, &mi->site, m);
+}
+
+/* It reads the record again, because `site` may hold a change that was never stored. */
+void mirror_fail(struct mirror *mi, const struct msg *why)
+{
+	struct kv_site *s = &mi->site;
+	struct msg m = {""};
+
+	if (mi->is_writer && !fiber_interrupted() && kv_site_get(mi->standby, s, &m) == 0 &&
+	    s->writer == mi->session && s->state == KV_SITE_STANDBY) {
+		memcpy(s->error, why->text, sizeof(s->error) - 1);
+		s->error_ns = env_wall_ns(mi->config.env);
+		(void)kv_site_put(mi->standby, s, &m);
+	}
+	mirror_close(mi);
+}

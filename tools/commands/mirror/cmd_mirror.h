@@ -1,0 +1,31 @@
+/* What the subcommands of `paxfs mirror` share. Functions return exit codes, and tell any failure. */
+#ifndef PAXFS_TOOLS_COMMANDS_CMD_MIRROR_H
+#define PAXFS_TOOLS_COMMANDS_CMD_MIRROR_H
+
+#include "admin/mirror/mirror.h"
+#include "tools/cli/options.h"
+
+struct mirror_args {
+	struct cli_client_options o;
+	char **words; /* after the subcommand */
+	int word_count;
+	const char *from, *key_file;
+	uint64_t every_ns, keep_ns, rate;
+	bool has_keep, has_rate;
+	bool once, foreground, is_service, repair;
+};
+
+/* For cli_run(); @ctx is the mirror_args. */
+int mirror_run_status(struct cli_session *s, void *ctx);
+int mirror_run_follow(struct cli_session *s, void *ctx);
+int mirror_run_verify(struct cli_session *s, void *ctx);
+
+/* Fills in and connects @mi, after CLI_NO_CLIENT. The caller closes it, also after a failure. */
+int mirror_open(struct cli_session *s, struct mirror *mi);
+
+/* The service that follows for the standby @store on this machine. */
+int mirror_service_check(const uint8_t store[KV_CLUSTER_ID_SIZE]);
+int mirror_service_install(const struct cli_session *s, const uint8_t store[KV_CLUSTER_ID_SIZE]);
+int mirror_service_remove(const uint8_t store[KV_CLUSTER_ID_SIZE]); /* CLI_OK if there is none */
+
+#endif

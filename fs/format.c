@@ -3,6 +3,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/err.h"
+#include "base/siphash.h"
 
 /* ---- places ---- */
 
@@ -315,7 +316,7 @@ uint64_t fs__name_digest(const uint8_t key[16], fs_ino dir, struct slice name)
 	be64_put(b, dir);
 	if (name.len > 0)
 		memcpy(b + 8, name.p, name.len);
-	return fs__siphash(key, b, 8 + name.len);
+	return siphash(key, b, 8 + name.len);
 }
 
 uint64_t fs__name_hash(uint64_t digest)

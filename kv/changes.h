@@ -20,7 +20,7 @@
 
 /* In place of a snapshot's id. */
 #define KV_STATE_EMPTY 0u	  /* a store without keys */
-#define KV_STATE_LIVE  UINT64_MAX /* the stored state; only as @have */
+#define KV_STATE_LIVE  UINT64_MAX /* the stored state; only as @have, and for digests */
 
 #define KV_CHANGE_VALUE_MAX 4096u  /* bytes: a page leaves longer values out */
 #define KV_NAMES_INODES_MAX 65536u /* each request carries all of them */
@@ -50,6 +50,7 @@ struct kv_pager {
 	/* The caller may set these before any call. */
 	uint32_t skipped_kinds; /* KV_KIND_BITs. Without blocks, the nodes read much less */
 	uint32_t effort;	/* for shorter pages: about the bytes that a node reads. 0: 2 MiB */
+	bool keys_only;		/* kv_changes_next leaves all values out */
 
 	/* The last page. It may be empty although more follow. */
 	struct kv_page_item *items; /* ascending, each key once; they last until the next call */

@@ -44,6 +44,7 @@ enum kv_level_source {
 	X(KEPT_COPIES, 6, PROGRAM, "discarding a copy", false)                                     \
 	X(FILE_COPIES, 6, MARK, "restoring small files at a start", false)                         \
 	X(SCRUB_RESULTS, 6, EPOCH, "findings of the last scrub", false)                            \
+	X(CHANGE_MARKS, 6, EPOCH, "marks of changed places", false)                                \
 	X(HISTORIES, 6, EPOCH, "detection of forked histories", true)                              \
 	X(PUSHES, 6, MARK, "faster large writes", false)
 

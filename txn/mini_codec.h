@@ -21,6 +21,7 @@
 #define PART_CLAIMED   64u /* claimant and stamp floor follow the counts */
 #define PART_CLAIMS    128u /* in no part: tsm_read_claims */
 #define PART_USAGE     1024u /* in no part: tsm_read_usage */
+#define PART_QUERY     2048u /* in no part: tsm_read_query */
 
 /* A decoded part. The arrays are kept from one decoding to the next; slices point into the body. */
 struct part {

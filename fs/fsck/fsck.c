@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/siphash.h"
 #include "base/u64.h"
 #include "fs/fsck/fsck.h"
 
@@ -43,7 +44,7 @@ void ck__about_name(struct ck *c, enum ck_kind kind, fs_ino dir, uint64_t hash, 
 static bool told_before(struct ck *c)
 {
 	static const uint8_t key[16] = {0};
-	uint64_t digest = fs__siphash(key, c->at.text, strlen(c->at.text));
+	uint64_t digest = siphash(key, c->at.text, strlen(c->at.text));
 	struct ck_told *t;
 
 	HASH_FIND(hh, c->told, &digest, sizeof(digest), t);

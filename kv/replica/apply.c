@@ -18,6 +18,7 @@
 #include "kv/replica/apply_survey.h"
 #include "kv/replica/apply_watch.h"
 #include "kv/replica/store_engine.h"
+#include "txn/machine/tsm_query.h"
 #include "txn/machine/tsm_usage.h"
 
 #define MOVE_BYTES (1u << 20) /* of a patch, in one job */
@@ -194,7 +195,7 @@ void kv_apply_commit(struct kv_apply *a)
 static int run_entry(struct kv_apply *a, struct kv_job *job)
 {
 	const struct paxos_entry *e = job->entry;
-	uint32_t level = a->epoch.level; /* NOLINT(*DeadStores): for a failpoint */
+	uint32_t level = a->epoch.level;
 	int err = 0;
 
 	if (e->slot <= kv_apply_applied(a))
@@ -204,6 +205,7 @@ static int run_entry(struct kv_apply *a, struct kv_job *job)
 		a->committed_epoch = a->epoch;
 		engine_begin(a->engine);
 	}
+	tsm_allow_marks(a->tsm, kv_has(level, KV_FEATURE_CHANGE_MARKS));
 	tsm_begin_entry(a->tsm, e->slot, e->clock_ns);
 	if (e->kind == PAXOS_COMMANDS)
 		err = run_commands(a, e, &job->scrub);

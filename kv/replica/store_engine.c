@@ -54,7 +54,8 @@ static enum engine_need need_of(const struct txn_store *s)
 {
 	static const enum engine_need needs[] = {[TXN_NEED_ALL] = ENGINE_ALL,
 						 [TXN_NEED_HEADER] = ENGINE_HEAD,
-						 [TXN_NEED_LENGTH] = ENGINE_LENGTH};
+						 [TXN_NEED_LENGTH] = ENGINE_LENGTH,
+						 [TXN_NEED_NOTHING] = ENGINE_LENGTH};
 
 	return needs[s->need];
 }
@@ -211,6 +212,7 @@ static int store_scan(struct txn_store *s, enum txn_table t, struct slice from, 
 	if (t != TXN_TABLE_DATA)
 		return scan_table(s, table_of(t, from), from, to, fn, ctx);
 	store_tables_of_range(from, to, &data, &block);
+	block &= s->need != TXN_NEED_NOTHING;
 	if (data && block)
 		return scan_merged(s, from, to, fn, ctx);
 	return scan_table(s, block ? TABLE_BLOCK : TABLE_DATA, from, to, fn, ctx);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/bytes.h"
+#include "txn/machine/tsm_query.h"
 
 #define CLOCK_STEP_NS 10000u
 
@@ -78,6 +79,7 @@ static void execute(struct txh *h, int i)
 {
 	tsm_set_time(h->tsm[i], h->now_ns);
 	txn_mem_begin(h->mem[i]);
+	tsm_allow_marks(h->tsm[i], h->marks);
 	tsm_begin_entry(h->tsm[i], h->slot, h->clock_ns);
 	for (unsigned k = 0; k < h->command_count; k++)
 		CHECK_OK(tsm_apply(h->tsm[i], buf_slice(&h->entry[k])));

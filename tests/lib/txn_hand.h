@@ -29,6 +29,7 @@ struct txh {
 	struct buf entry[64]; /* commands of the next entry */
 	unsigned command_count;
 	bool owns_nothing; /* the group has lost its keys */
+	bool marks;	   /* see tsm_allow_marks */
 	bool differs;
 	bool unaudited; /* auditing reads the store */
 };

@@ -10,7 +10,7 @@ enum txn_table {
 	TXN_TABLE_TXN,	 /* T: prepared transactions, outcomes */
 	TXN_TABLE_QUEUE, /* Q: waiting commands in order, with their bodies */
 	TXN_TABLE_REPLY, /* R: replies by client and sequence; client marks */
-	TXN_TABLE_STATE, /* the group's clock and the like; keys begin with 't' or 'u' */
+	TXN_TABLE_STATE, /* the group's clock and the like; keys begin with 't', 'u' or 'w' */
 	TXN_TABLE_HISTORY, /* old values that pins need */
 	TXN_TABLE_COPIES,  /* and those of blocks */
 };
@@ -22,6 +22,7 @@ enum txn_need {
 	TXN_NEED_ALL,
 	TXN_NEED_HEADER, /* version and timestamp */
 	TXN_NEED_LENGTH, /* version and timestamp may be 0 */
+	TXN_NEED_NOTHING, /* and a scan may leave blocks out */
 };
 
 struct txn_store {

@@ -12,6 +12,7 @@
 #define MERGE_ITEMS  256u /* records that a scan at a pin looks at in one go */
 #define PASS_CHARGE  64u  /* bytes that a scan counts for each record that it does not show */
 #define SWEEP_ITEMS  512u /* and one SWEEP */
+#define SWEEP_PLACE  4u	  /* records that a marked place counts for */
 #define OBJECT_BYTES (TXN_KEY_HEAD - 1u)
 
 struct kept {
@@ -313,6 +314,36 @@ int txn__data_scan(struct tsm *t, struct slice from, struct slice to, txn_data_f
 	return err;
 }
 
+struct history_scan {
+	txn_history_fn *fn;
+	void *ctx;
+	struct buf key;
+	int err;
+};
+
+static bool show_record(void *ctx, struct slice key, struct slice record)
+{
+	struct history_scan *s = ctx;
+	struct kept k;
+
+	s->err = kept_decode(key, record, &k);
+	return !s->err && s->fn(s->ctx, user_key(&s->key, key), k.written, k.until, record.len);
+}
+
+int txn__history_scan(struct tsm *t, struct slice from, struct slice to, txn_history_fn *fn,
+		      void *ctx)
+{
+	struct history_scan s = {.fn = fn, .ctx = ctx};
+	struct buf low = BUF_INIT, high = BUF_INIT;
+	int err = t->cfg.store->scan(t->cfg.store, TXN_TABLE_HISTORY, escape(&low, from),
+				     escape(&high, to), show_record, &s);
+
+	buf_release(&low);
+	buf_release(&high);
+	buf_release(&s.key);
+	return err ? err : s.err;
+}
+
 /* ---- keeping ---- */
 
 static void kept_put(struct tsm *t, struct slice key, const struct kept *k, struct slice value)
@@ -406,6 +437,17 @@ struct slice txn__history_bound(uint8_t bytes[4], uint32_t place)
 			bytes[len++] = 0xff;
 	}
 	return slice_of(bytes, len);
+}
+
+uint32_t txn__history_place(struct slice kept)
+{
+	uint32_t place = 0;
+	uint8_t bytes[4];
+
+	for (uint32_t bit = TXN_PLACES / 2; bit > 0; bit /= 2)
+		if (slice_cmp(txn__history_bound(bytes, place | bit), kept) <= 0)
+			place |= bit;
+	return place;
 }
 
 bool txn__history_within(uint32_t from, uint32_t to, struct slice kept)
@@ -518,11 +560,33 @@ static void sweep_garbage(struct tsm *t, struct slice garbage)
 	buf_release(&key);
 }
 
+/* Without marks, all history is one run. */
+static int sweep_marked(struct sweep *s, struct slice cursor)
+{
+	struct txn_store *store = s->t->cfg.store;
+	const uint32_t first = txn__history_place(cursor);
+
+	for (uint32_t from = first, to = TXN_PLACES;
+	     txn__marks_narrow(s->t, s->t->marks.sweep[0], &from, &to); from = to, to = TXN_PLACES) {
+		uint8_t a[4], b[4];
+		struct slice low = from == first ? cursor : txn__history_bound(a, from);
+		struct slice high = to < TXN_PLACES ? txn__history_bound(b, to) : (struct slice){0};
+		int err;
+
+		if (s->looked >= SWEEP_ITEMS)
+			return buf_set(&s->next, low);
+		err = store->scan(store, TXN_TABLE_HISTORY, low, high, sweep_item, s);
+		if (err || s->err || s->next.len > 0)
+			return err;
+		s->looked += SWEEP_PLACE;
+	}
+	return s->t->err;
+}
+
 void txn__history_sweep(struct tsm *t, struct buf *cursor)
 {
 	struct sweep s = {.t = t};
-	int err = t->cfg.store->scan(t->cfg.store, TXN_TABLE_HISTORY, buf_slice(cursor),
-				     (struct slice){0}, sweep_item, &s);
+	int err = sweep_marked(&s, buf_slice(cursor));
 
 	if (!err)
 		err = s.err || buf_ok(&s.garbage) ? s.err : ERR_NOMEM;

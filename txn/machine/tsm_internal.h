@@ -19,6 +19,8 @@
  *   tsm_pieces.c       large commits, a group's side: PIECE, STEP, AWAIT
  *   tsm_pins.c         snapshots: the hold and the pins
  *   tsm_history.c      snapshots: old values, and reads at a pin
+ *   tsm_marks.c        snapshots: which places have changed between them
+ *   tsm_query.c        snapshots: changed keys, names of inodes, digests
  *   tsm_move.c         moves of places: states and commands
  *   tsm_pages.c        moves of places: journal, pages, clean-up
  *   tsm_holdings.c     the places that it owns
@@ -52,6 +54,7 @@
 #include "txn/machine/tsm.h"
 #include "txn/machine/tsm_claims_internal.h"
 #include "txn/machine/tsm_id_internal.h"
+#include "txn/machine/tsm_marks_internal.h"
 #include "txn/machine/tsm_usage_internal.h"
 
 #define TSM_LAZY_MAX	 64u /* ENDs and FORGETs that share a command */
@@ -358,6 +361,7 @@ struct tsm {
 	struct lock_range *ranges;
 	struct share *shares;
 	struct pins pins;
+	struct marks marks;
 	struct moves moves;
 	struct claims claims;
 	struct usage usage;

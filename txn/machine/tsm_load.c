@@ -217,6 +217,7 @@ int txn__load(struct tsm *t)
 	load_u64(t, "tk", &t->claims.ever);
 	load_u64(t, "tb", &t->claims.bar_end);
 	txn__deleted_load(t);
+	txn__marks_load(t);
 	load_prefix(t, TXN_TABLE_STATE, 't', txn__pins_load);
 	load_prefix(t, TXN_TABLE_STATE, 't', txn__moves_load);
 	load_prefix(t, TXN_TABLE_REPLY, 'R', load_reply);

@@ -102,6 +102,8 @@ void txn__changes_write(struct tsm *t, uint64_t stamp)
 		const struct replaced *old = n->existed ? &n->old : NULL;
 		bool hidden = txn__history_keep(t, n->key, old, !n->exists, stamp);
 
+		if (n->existed || n->exists)
+			txn__mark_write(t, n->key, !n->existed, stamp);
 		txn__usage_note(t, n->key, old ? old->size - HEADER_SIZE : USAGE_ABSENT,
 				n->exists ? n->value.len : USAGE_ABSENT);
 		if (!n->exists) {

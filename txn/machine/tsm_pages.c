@@ -343,6 +343,9 @@ static bool import_record(struct tsm *t, struct dec *d)
 	}
 	if (stage == STAGE_CLOSED || !moves_along(t, stage, key))
 		return false;
+	if (stage != STAGE_COUNTER)
+		txn__mark_import(t, stage == STAGE_DATA ? txn__key_in_place(key)
+							: txn__history_place(key));
 	if (stage == STAGE_HISTORY)
 		return txn__history_import(t, key, value, copy);
 	if (stage == STAGE_COUNTER ? !txn__counter_within(0, TXN_PLACES, key, value)

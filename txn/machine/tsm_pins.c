@@ -110,8 +110,7 @@ struct tsm_pin *tsm_pins_find(const struct tsm_pins *l, uint64_t id)
 
 /* ---- the pins ---- */
 
-/* The newest one with a stamp below @until; or NULL. */
-static struct tsm_pin *pin_before(const struct tsm *t, uint64_t until)
+uint32_t txn__pins_below(const struct tsm *t, uint64_t stamp)
 {
 	const struct tsm_pins *l = &t->pins.list;
 	uint32_t lo = 0, hi = l->count;
@@ -119,12 +118,20 @@ static struct tsm_pin *pin_before(const struct tsm *t, uint64_t until)
 	while (lo < hi) {
 		uint32_t mid = lo + (hi - lo) / 2;
 
-		if (l->items[mid].stamp < until)
+		if (l->items[mid].stamp < stamp)
 			lo = mid + 1;
 		else
 			hi = mid;
 	}
-	return lo > 0 ? &l->items[lo - 1] : NULL;
+	return lo;
+}
+
+/* The newest one with a stamp below @until; or NULL. */
+static struct tsm_pin *pin_before(const struct tsm *t, uint64_t until)
+{
+	uint32_t count = txn__pins_below(t, until);
+
+	return count > 0 ? &t->pins.list.items[count - 1] : NULL;
 }
 
 bool txn__pins_see(const struct tsm *t, uint64_t written, uint64_t until)
@@ -233,6 +240,7 @@ void txn__pins_load(struct tsm *t, struct slice key, struct slice value)
 void txn__pins_release(struct tsm *t)
 {
 	mem_free(t->pins.list.items);
+	mem_free(t->marks.hints);
 	buf_release(&t->pins.cursor);
 	buf_release(&t->pins.key);
 	buf_release(&t->pins.record);
@@ -314,15 +322,23 @@ static int on_release(struct tsm *t, const struct tsm_pin_command *c)
 		return ERR_LIMIT;
 	txn__stamp_raise(t, c->number + 1);
 	pin_add(t, (struct tsm_pin){.id = c->id, .stamp = c->number, .dirty = true});
+	txn__marks_begin(t, c->number);
 	return 0;
 }
 
 /* ---- dropping ---- */
 
 /* A sweep that is under way goes on, so that frequent drops cannot keep it from the end. */
-static void sweep_all(struct tsm *t)
+static void sweep_period(struct tsm *t, struct period p)
 {
-	t->pins.sweeps = t->pins.cursor.len > 0 ? 2 : 1;
+	uint32_t pass = t->pins.cursor.len > 0;
+	struct period *due = &t->marks.sweep[pass];
+
+	if (t->pins.sweeps > pass)
+		p = (struct period){u64_min(p.after, due->after), u64_max(p.upto, due->upto)};
+	*due = p;
+	txn__marks_save(t);
+	t->pins.sweeps = pass + 1;
 	t->pins.dirty = true;
 	txn__arm(t, &t->pins.sweep_due_ns, 0);
 }
@@ -342,7 +358,9 @@ static void on_drop(struct tsm *t, uint64_t id)
 		return;
 	s->bytes -= gone.bytes;
 	txn__pins_charge(t, gone.stamp, (int64_t)gone.bytes);
-	sweep_all(t);
+	/* A value that no other pin sees was replaced before the next one. */
+	sweep_period(t, (struct period){gone.stamp,
+					p < s->list.items + s->list.count ? p->stamp : t->last});
 }
 
 static void on_sweep(struct tsm *t)
@@ -352,7 +370,10 @@ static void on_sweep(struct tsm *t)
 	if (s->sweeps == 0 || t->moves.last.state == TSM_MOVE_FROZEN) /* the journal must come to rest */
 		return;
 	txn__history_sweep(t, &s->cursor);
-	s->sweeps -= s->cursor.len == 0;
+	if (s->cursor.len == 0 && --s->sweeps > 0) {
+		t->marks.sweep[0] = t->marks.sweep[1];
+		txn__marks_save(t);
+	}
 	s->dirty = true;
 	s->step_began_ns = s->cursor.len > 0 && t->cfg.sweeper ? t->now_ns : 0;
 	txn__arm(t, &s->sweep_due_ns, s->step_began_ns ? MS_NS : SWEEP_NS);
@@ -456,7 +477,7 @@ void txn__pins_keep_only(struct tsm *t, const struct tsm_pins *kept, uint64_t up
 		if (l->items[i].id <= upto && !tsm_pins_find(kept, l->items[i].id))
 			on_drop(t, l->items[i].id);
 	if (t->pins.bytes > 0)
-		sweep_all(t);
+		sweep_period(t, PERIOD_ALWAYS);
 }
 
 /* The range has no history for a pin that the source has dropped or lost. */

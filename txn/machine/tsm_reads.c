@@ -93,6 +93,8 @@ static bool read_otherwise(struct tsm *t, uint64_t token, struct slice body)
 	}
 	if (kind == PART_AT_PIN)
 		status = txn__pins_read(t, &d);
+	else if (kind == PART_QUERY)
+		status = txn__query_export(t, &d);
 	else if (kind == PART_PAGE)
 		status = txn__page_export(t, &d);
 	else if (kind == PART_HOLDINGS)

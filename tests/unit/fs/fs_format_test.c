@@ -1,6 +1,7 @@
 /* Keys and records of the file system: shapes, order, what decoding refuses. */
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/siphash.h"
 #include "fs/format.h"
 #include "tests/lib/check.h"
 
@@ -33,7 +34,7 @@ static void siphash_vectors(void)
 	for (uint8_t i = 0; i < 16; i++)
 		key[i] = in[i] = i;
 	for (size_t i = 0; i < sizeof(v) / sizeof(v[0]); i++)
-		CHECK_U64_EQ(fs__siphash(key, in, v[i].len), v[i].want);
+		CHECK_U64_EQ(siphash(key, in, v[i].len), v[i].want);
 }
 
 static void digest_depends_on_all(void)

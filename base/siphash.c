@@ -1,6 +1,7 @@
 /* SipHash-2-4, from the paper's section 2 ("SipHash: a fast short-input PRF"). */
+#include "base/siphash.h"
+
 #include "base/bytes.h"
-#include "fs/format.h"
 
 struct sip {
 	uint64_t v0, v1, v2, v3;
@@ -33,7 +34,7 @@ static void sip_word(struct sip *s, uint64_t m)
 	s->v0 ^= m;
 }
 
-uint64_t fs__siphash(const uint8_t key[16], const void *data, size_t len)
+uint64_t siphash(const uint8_t key[16], const void *data, size_t len)
 {
 	const uint8_t *p = data;
 	uint64_t k0 = le64_get(key), k1 = le64_get(key + 8);

@@ -50,6 +50,7 @@ struct kv_pager {
 	/* The caller may set these before any call. */
 	uint32_t skipped_kinds; /* KV_KIND_BITs. Without blocks, the nodes read much less */
 	uint32_t effort;	/* for shorter pages: about the bytes that a node reads. 0: 2 MiB */
+	uint32_t page_bytes;	/* a page also ends once its items have this size. 0: no limit */
 	bool keys_only;		/* kv_changes_next leaves all values out */
 
 	/* The last page. It may be empty although more follow. */

@@ -85,6 +85,7 @@ static int ask_owner(struct kv_pager *p, struct tsm_query q, uint64_t deadline_n
 
 	q.skipped_kinds = p->skipped_kinds;
 	q.effort = (uint32_t)u64_min(p->effort ? p->effort : UINT32_MAX, TSM_QUERY_EFFORT_MAX);
+	q.page_bytes = p->page_bytes;
 	q.from = buf_slice(&p->cursor);
 	kv_client_range(p->client, q.from, &q.to);
 	q.to = nearer_end(q.to, buf_slice(&p->to));

@@ -45,6 +45,7 @@ void tsm_read_query(struct buf *out, const struct tsm_query *q)
 	enc_u64(out, q->salt);
 	enc_u64(out, q->skipped_kinds);
 	enc_u64(out, q->effort);
+	enc_u64(out, q->page_bytes);
 	enc_bytes(out, q->from);
 	enc_bytes(out, q->to);
 	enc_bytes(out, q->inodes);
@@ -61,6 +62,7 @@ static int request_decode(struct dec *d, struct tsm_query *q)
 	q->salt = dec_u64(d);
 	q->skipped_kinds = dec_u32(d);
 	q->effort = (uint32_t)dec_u64_max(d, TSM_QUERY_EFFORT_MAX);
+	q->page_bytes = dec_u32(d);
 	q->from = dec_bytes(d, TSM_QUERY_BOUND_MAX);
 	q->to = dec_bytes(d, TSM_QUERY_BOUND_MAX);
 	q->inodes = dec_bytes(d, COMMAND_SIZE_MAX);
@@ -136,10 +138,15 @@ static bool has_ended(const struct query *q)
 	return q->next.len > 0 || q->t->err;
 }
 
+static bool fills_page(const struct query *q, const struct buf *b)
+{
+	return q->ask.page_bytes > 0 && b->len >= q->ask.page_bytes;
+}
+
 /* All keys below @key are done. False: the page ends here. */
 static bool goes_on_at(struct query *q, struct slice key)
 {
-	if (!has_ended(q) && q->advanced && q->spent >= q->ask.effort)
+	if (!has_ended(q) && q->advanced && (q->spent >= q->ask.effort || fills_page(q, &q->items)))
 		note_error(q, buf_set(&q->next, key));
 	return !has_ended(q);
 }
@@ -220,7 +227,8 @@ static bool note_replaced(void *ctx, struct slice key, uint64_t written, uint64_
 	bool in_newer = written <= q->period.upto && q->period.upto < until;
 
 	if (!slice_eq(key, buf_slice(&q->last))) {
-		if (q->last.len > 0 && q->spent >= q->ask.effort / 2) {
+		if (q->last.len > 0 &&
+		    (q->spent >= q->ask.effort / 2 || fills_page(q, &q->replaced))) {
 			note_error(q, buf_set(&q->limit, key));
 			return false;
 		}

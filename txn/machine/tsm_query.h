@@ -31,6 +31,7 @@ struct tsm_query {
 	uint64_t salt;
 	uint32_t skipped_kinds; /* bit 0 stands for 'A' */
 	uint32_t effort;	/* 1 to TSM_QUERY_EFFORT_MAX */
+	uint32_t page_bytes;	/* no item begins behind them; 0: no limit */
 	struct slice from, to;
 	struct slice inodes; /* be64 each, ascending */
 };

@@ -202,7 +202,9 @@ static void a_page_leaves_out_skipped_kinds_and_long_values(void)
 	CHECK_STR_EQ(got.text, "long= short=v ");
 	put(1, FS_KIND_LOCK, "lock", NULL);
 	q.op = TSM_QUERY_CHANGED_KEYS;
+	q.page_bytes = 1;
 	CHECK_OK(query(S, q, NULL));
+	CHECK_U64_EQ(got.pages, 2);
 	CHECK_STR_EQ(got.text, "long= short= ");
 }
 
@@ -359,6 +361,7 @@ static void compare_two(void)
 	struct tsm_query q = {.have = have->id, .want = want->id, .effort = 1u << pick(16)};
 	char text[4096] = "";
 
+	q.page_bytes = (uint32_t)pick(4) * 20;
 	for (uint64_t i = 0; i < KEYS; i++)
 		if (strcmp(have->values[i], want->values[i]) != 0)
 			add_text(text, key_at(i), *want->values[i], slice_str(want->values[i]));

@@ -22,7 +22,7 @@
 #define KV_STATE_EMPTY 0u	  /* a store without keys */
 #define KV_STATE_LIVE  UINT64_MAX /* the stored state; only as @have, and for digests */
 
-#define KV_CHANGE_VALUE_MAX 4096u  /* bytes: a page leaves longer values out */
+#define KV_CHANGE_VALUE_MAX 512u   /* bytes: a page leaves longer values out */
 #define KV_NAMES_INODES_MAX 65536u /* each request carries all of them */
 
 #define KV_KIND_BIT(kind) (1u << ((kind) - 'A'))

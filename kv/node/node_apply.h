@@ -23,6 +23,8 @@ struct node_apply {
 	struct node_jobs here, later; /* for the end of this turn; for the timer */
 	uint64_t here_barred_ns;      /* the loop runs no job before: one took too long */
 	size_t open_bytes;	      /* of the entries in the engine's open batches */
+	bool has_query;		      /* the thread has a page of a query, */
+	struct node_jobs queries;     /* and these wait for it */
 	struct env_timer timer;
 	struct tsm_sweeper sweeper;
 	struct work_queue *readers[KV_READERS]; /* NULL: not started */

@@ -51,6 +51,14 @@ void tsm_read_query(struct buf *out, const struct tsm_query *q)
 	enc_bytes(out, q->inodes);
 }
 
+bool tsm_read_is_query(struct slice body)
+{
+	struct dec d;
+
+	dec_init(&d, body);
+	return dec_u64(&d) == PART_QUERY;
+}
+
 /* No query shows live values: they may be torn, and claims do not hold a query up. */
 static int request_decode(struct dec *d, struct tsm_query *q)
 {

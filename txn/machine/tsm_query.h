@@ -13,7 +13,7 @@
 #define TSM_STATE_EMPTY 0u
 #define TSM_STATE_LIVE	UINT64_MAX
 
-#define TSM_QUERY_VALUE_MAX  4096u		  /* bytes: a page leaves longer values out */
+#define TSM_QUERY_VALUE_MAX  512u		  /* bytes: a page leaves longer values out */
 #define TSM_QUERY_EFFORT_MAX (2u * 1024u * 1024u) /* bytes: other calls wait for the apply thread */
 #define TSM_QUERY_BOUND_MAX  (KEY_SIZE_MAX + 1u)  /* bytes: the successor of a key */
 
@@ -51,6 +51,7 @@ struct tsm_query_item {
 };
 
 void tsm_read_query(struct buf *out, const struct tsm_query *q);
+bool tsm_read_is_query(struct slice body);
 /* ERR_PROTO, or the reply's status. @out points into @reply. */
 int tsm_query_decode(struct slice reply, struct tsm_query_page *out);
 struct tsm_query_item tsm_query_item_decode(struct dec *items);

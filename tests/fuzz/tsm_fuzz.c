@@ -4,6 +4,7 @@
  * do the same; and its invariants hold after every step (tsm_audit). */
 #include "tests/fuzz/fuzz_txn.h"
 #include "tests/lib/txn_store_mem.h"
+#include "txn/machine/tsm_query.h"
 
 #define STEPS_MAX    96u
 #define COMMANDS_MAX 8u
@@ -57,6 +58,7 @@ static void execute(struct machine *m, int i)
 {
 	tsm_set_time(m->tsm[i], m->now_ns);
 	txn_mem_begin(m->mem[i]);
+	tsm_allow_marks(m->tsm[i], m->slot > 4);
 	tsm_begin_entry(m->tsm[i], m->slot, m->clock_ns);
 	for (unsigned k = 0; k < m->count; k++)
 		CHECK(tsm_apply(m->tsm[i], buf_slice(&m->commands[k])) == 0);
@@ -101,6 +103,19 @@ static void say(struct machine *m, struct buf *b)
 	take_outs(m, 0);
 }
 
+static void make_query(struct fuzz_in *in, struct buf *out)
+{
+	uint8_t how = fuzz_u8(in), states = fuzz_u8(in);
+	struct tsm_query q = {.op = (enum tsm_query_op)(how & 7),
+			      .have = (uint64_t)(states & 7) - 1,
+			      .want = (uint64_t)(states >> 3 & 7) - 1,
+			      .effort = 1u << (how >> 4),
+			      .from = fuzz_item(in)};
+
+	q.to = fuzz_item(in);
+	tsm_read_query(out, &q);
+}
+
 static void ask(struct machine *m, struct fuzz_in *in, bool raw)
 {
 	struct buf part = BUF_INIT;
@@ -109,6 +124,8 @@ static void ask(struct machine *m, struct fuzz_in *in, bool raw)
 		tsm_read_at(&part, fuzz_u8(in) & 7, (struct slice){0});
 	if (raw)
 		buf_add_slice(&part, fuzz_item(in));
+	else if (m->slot % 8 == 6)
+		make_query(in, &part);
 	else if (m->slot % 8 == 2)
 		tsm_read_claims(&part, fuzz_u8(in) & 3, TSM_NONE_WANTED);
 	else

@@ -25,7 +25,8 @@
 	X(LATE_CELLS, "extents, late cells")                                                       \
 	X(SPREAD, "files that lie away from their directories")                                    \
 	X(PREFETCH, "prefetching of small files")                                                  \
-	X(PUSHES, "blocks that travel ahead")
+	X(PUSHES, "blocks that travel ahead")                                                      \
+	X(QUERIES, "changes between snapshots, digests")
 
 enum sim_generation {
 	SIM_GEN_NONE,

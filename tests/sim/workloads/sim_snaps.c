@@ -5,6 +5,7 @@
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
 #include "tests/sim/faults/sim_traps.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/workloads/sim_fs_internal.h"
 #include "tests/sim/workloads/sim_snaps_internal.h"
 
@@ -152,6 +153,27 @@ static void take_one(struct snaps_admin *a, const char *name)
 		(void)snaps__read_all(a, k);
 }
 
+/* The other state is empty if no second snapshot is at hand. */
+static void query(struct snaps_admin *a, struct snaps_known *k)
+{
+	static const struct snaps_known empty;
+	const struct snaps_known *other = &empty;
+	int err;
+
+	for (size_t i = 0; i < snaps.known_count; i++)
+		if (snaps.known[i] != k && snaps.known[i]->is_read && !snaps.known[i]->dropped &&
+		    sim_chance(600000))
+			other = snaps.known[i];
+	if (sim_chance(200000))
+		err = snaps__digest(a->kv, k);
+	else if (sim_chance(500000))
+		err = snaps__compare(a->kv, k, other);
+	else
+		err = snaps__compare(a->kv, other, k);
+	if (err != ERR_STALE)
+		snaps__must_be_outage(err, "query");
+}
+
 static void read_one(struct snaps_admin *a)
 {
 	size_t n = snaps.known_count, recent = n < 10 ? n : 10;
@@ -161,6 +183,8 @@ static void read_one(struct snaps_admin *a)
 		(void)snaps__read_some(a, k);
 	else if (k)
 		(void)snaps__read_all(a, k);
+	if (k && k->is_read && sim_draws(SIM_GEN_QUERIES))
+		query(a, k);
 }
 
 static void look_around(struct snaps_admin *a)

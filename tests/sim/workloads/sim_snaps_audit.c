@@ -1,5 +1,7 @@
 /* When the faults are over: the catalog comes to rest and tells the truth, the store takes a snapshot,
  * and dropping all leaves nothing behind. */
+#include "kv/changes.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/workloads/sim_snaps_internal.h"
@@ -164,6 +166,32 @@ static void take_last(void)
 		sim_violation("a snapshot differs from a store that nobody changes");
 }
 
+/* Each ready snapshot with the one before it, and the live store with one of them. */
+static const char *judge_queries(const struct kv_snaps *l)
+{
+	struct snaps_known empty = {0}, live = {.snap = {.name = "live", .id = KV_STATE_LIVE}};
+	const struct snaps_known *before = &empty, *any = &empty;
+	int err = 0;
+
+	for (const struct kv_snap *s = l->items; !err && s < l->items + l->count; s++) {
+		struct snaps_known *k = s->state == KV_SNAP_READY ? snaps__known(s) : NULL;
+
+		if (!k || !k->is_read)
+			continue;
+		err = snaps__compare(auditor.kv, before, k);
+		if (!err && k->digest)
+			err = snaps__digest(auditor.kv, k);
+		before = k;
+		any = sim_chance(400000) ? k : any;
+	}
+	if (!err)
+		err = snaps__scan(auditor.kv, kv_client_executor(auditor.kv), &live.content);
+	if (!err)
+		err = snaps__compare(auditor.kv, &live, any);
+	snaps__content_release(&live.content);
+	return err ? "a query fails without faults" : NULL;
+}
+
 static const char *drop_all(const struct kv_snaps *l)
 {
 	struct msg m;
@@ -194,6 +222,8 @@ static void clean_up(struct sim_client_env *e)
 	(void)e;
 	snaps__connect(&auditor);
 	take_last();
+	if (sim_draws(SIM_GEN_QUERIES))
+		await(judge_queries, CLEAN_NS);
 	before = live_state();
 	await(drop_all, CLEAN_NS);
 	if (!sim_rescue_forked)

@@ -14,7 +14,8 @@
 
 struct snaps_item {
 	struct slice key; /* owned */
-	uint64_t hash;
+	uint64_t hash, version;
+	size_t size;
 };
 
 struct snaps_content { /* all records of all groups but meta, in order */
@@ -30,6 +31,7 @@ struct snaps_known { /* a snapshot that has been ready */
 	bool dropped;		 /* `drop` has returned */
 	bool is_read, is_modelled;
 	struct snaps_content content; /* of the first read */
+	uint64_t digest;	      /* 0: unknown */
 };
 
 struct snaps_admin {
@@ -62,5 +64,10 @@ int snaps__scan(struct kv_client *kv, struct txn_executor *x, struct snaps_conte
 void snaps__content_release(struct snaps_content *c);
 int snaps__read_all(struct snaps_admin *a, struct snaps_known *k);
 int snaps__read_some(struct snaps_admin *a, struct snaps_known *k);
+
+/* ---- sim_snaps_changes.c: likewise, for snapshots that have been read whole ---- */
+int snaps__compare(struct kv_client *kv, const struct snaps_known *have,
+		   const struct snaps_known *want);
+int snaps__digest(struct kv_client *kv, struct snaps_known *k);
 
 #endif

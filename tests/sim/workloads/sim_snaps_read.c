@@ -28,7 +28,8 @@ static void add_item(struct snaps_content *c, const struct txn_item *item)
 		sim_violation("snapshots: a scan returns keys out of order");
 	c->items = mem_must_realloc(c->items, (c->count / 256 + 1) * 256 * sizeof(*c->items));
 	c->items[c->count++] = (struct snaps_item){
-		slice_of(mem_must_dup(item->key.p, item->key.len), item->key.len), hash};
+		slice_of(mem_must_dup(item->key.p, item->key.len), item->key.len), hash,
+		item->version, item->value.len};
 	c->state += hash;
 }
 

@@ -223,6 +223,7 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(SNAP_RESCUED, "snapshots that survived a rescue")                                        \
 	X(SNAP_BROKEN, "snapshots broken by a rescue")                                             \
 	X(SNAP_FOUND, "snapshots found after a rescue")                                            \
+	X(SNAP_COMPARED, "changes between snapshots")                                              \
 	X(SNAP_MODELLED, "snapshots that models judged")                                           \
 	X(SNAP_READ, "reads of snapshots")                                                         \
 	X(SNAP_STALE, "reads of snapshots that are gone")                                          \

@@ -46,6 +46,8 @@ enum kv_level_source {
 	X(SCRUB_RESULTS, 6, EPOCH, "findings of the last scrub", false)                            \
 	X(CHANGE_MARKS, 6, EPOCH, "marks of changed places", false)                                \
 	X(HISTORIES, 6, EPOCH, "detection of forked histories", true)                              \
+	X(MIRROR_ROLE, 6, MARK, "the role mirror", false)                                          \
+	X(SITES, 6, EPOCH, "a mirror", false)                                                      \
 	X(PUSHES, 6, MARK, "faster large writes", false)
 
 #define X(name, level, source, text, advertised) KV_FEATURE_##name,

@@ -243,7 +243,8 @@ static void make_claim(struct fuzz_in *in, struct buf *out)
 	struct txn_claim c = {1 + (how >= 0xc0), id.client, id.sequence, 0};
 
 	if (how % 8 == 0)
-		tsm_command_pin(out, &(struct tsm_pin_command){TSM_PIN_BAR, 1, how & 8, how & 16});
+		tsm_command_pin(out,
+				&(struct tsm_pin_command){TSM_PIN_BAR, 1, how & 8, how & 16, false});
 	else if (how % 8 > 2)
 		tsm_command_claim(out, &c, 0);
 	else

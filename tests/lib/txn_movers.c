@@ -222,7 +222,7 @@ int txm_pin_command(struct txm_group *g, enum tsm_pin_op op, uint64_t id, uint64
 	struct buf b = BUF_INIT;
 
 	tsm_command_pin(&b, &(struct tsm_pin_command){op, ++txm.sequence, id,
-						      op == TSM_PIN_HOLD ? HOLD_MS : number});
+						      op == TSM_PIN_HOLD ? HOLD_MS : number, false});
 	return txm_apply(g, b);
 }
 

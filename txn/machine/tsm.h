@@ -186,14 +186,24 @@ enum tsm_pin_op {
 	/* Level 4: refuses new claims for `number` ms. With an id, it also makes all claims wanted, and
 	 * the stamp is 0 until none is left. A group with claims answers HOLD with ERR_WOULD_BLOCK. */
 	TSM_PIN_BAR,
+
+	/* Level 6: raises the group's seal to `id`, with the writer `number`. The stamp is the seal that
+	 * the group has. ERR_WOULD_BLOCK: it has this one, but claims or older writes remain. */
+	TSM_PIN_SEAL,
 };
+
+/* A seal is generation * TSM_SEAL_MODES + mode (docs/internals/sites.md). */
+enum tsm_seal_mode { TSM_SEAL_NONE, TSM_SEAL_FILES, TSM_SEAL_ALL, TSM_SEAL_MODES };
 
 struct tsm_pin_command {
 	enum tsm_pin_op op;
 	uint64_t sequence; /* as of an anonymous request; 0: nobody waits for a reply */
 	uint64_t id, number;
+	bool patient; /* level 6: HOLD and BAR ask for claims, but lists do not show those as wanted */
 };
 void tsm_command_pin(struct buf *out, const struct tsm_pin_command *c);
+bool tsm_command_is_seal(struct slice command);
+bool tsm_read_is_pinned(struct slice body); /* it shows no live value, and waits for nobody */
 bool tsm_command_is_pin(struct slice command); /* released replicas skip it */
 
 struct tsm_pin {

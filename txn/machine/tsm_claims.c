@@ -5,7 +5,7 @@
 #include "base/failpoint.h"
 #include "base/timeouts.h"
 #include "base/u64.h"
-#include "txn/machine/tsm_internal.h"
+#include "txn/machine/tsm_seal_internal.h"
 
 /* ---- wire form ---- */
 
@@ -217,6 +217,11 @@ void txn__claim_load(struct tsm *t, struct slice key, struct slice value)
 
 uint16_t txn__claims_want(struct tsm *t, uint32_t from, uint32_t to)
 {
+	return txn__claims_ask(t, from, to, true);
+}
+
+uint16_t txn__claims_ask(struct tsm *t, uint32_t from, uint32_t to, bool urgent)
+{
 	struct claims *s = &t->claims;
 	uint16_t last = 0;
 
@@ -224,6 +229,7 @@ uint16_t txn__claims_want(struct tsm *t, uint32_t from, uint32_t to)
 		struct claim *k = &s->items[i];
 
 		last = k->place;
+		k->urgent |= urgent && t->leading;
 		if (k->wanted || !t->leading)
 			continue;
 		k->wanted = s->changed = true;
@@ -271,7 +277,7 @@ static int claim_refusal(struct tsm *t, const struct command *c, const struct cl
 		return ERR_WRONG_SHARD;
 	if (old && (old->id.client != c->id.client || old->id.sequence > c->id.sequence))
 		return ERR_BUSY;
-	if (is_barred(t) || t->pins.hold != HOLD_FREE ||
+	if (is_barred(t) || t->pins.hold != HOLD_FREE || txn__is_sealed(t) ||
 	    txn__is_frozen(t, txn__place_key(bytes, c->place), (struct slice){0}))
 		return ERR_ABORTED;
 	return txn__places_locked(t, c->place, c->place + 1u, false) ? ERR_WOULD_BLOCK : 0;

@@ -13,6 +13,7 @@ struct claim {
 	uint64_t stamp;
 	uint16_t place;
 	bool wanted;	    /* leader */
+	bool urgent;	    /* by more than a patient snapshot */
 	bool shared;	    /* by a client that works in this place, and does not just pass by */
 	uint64_t wanted_ns; /* since when */
 
@@ -59,6 +60,7 @@ void txn__on_release(struct tsm *t, const struct command *c);
 struct claim *txn__claim_find(const struct tsm *t, uint32_t place); /* or NULL */
 /* Makes the claims of the places [@from, @to) wanted. Returns the last one's place, or 0. */
 uint16_t txn__claims_want(struct tsm *t, uint32_t from, uint32_t to);
+uint16_t txn__claims_ask(struct tsm *t, uint32_t from, uint32_t to, bool urgent); /* the same */
 void txn__claims_bar(struct tsm *t, uint64_t ms); /* 0 lifts the bar */
 /* May t->part pass the claims? 0; ERR_BUSY, with t->claims.met; for a claimant
  * ERR_SESSION, ERR_STALE. */

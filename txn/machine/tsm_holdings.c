@@ -1,6 +1,6 @@
 /* Which places a group owns, and so which parts it takes. */
 #include "base/bytes.h"
-#include "txn/machine/tsm_internal.h"
+#include "txn/machine/tsm_seal_internal.h"
 
 /* ---- places ---- */
 
@@ -78,12 +78,14 @@ static bool is_thawed(struct tsm *t, struct slice key, struct slice to)
 	return !txn__is_frozen(t, key, to);
 }
 
-int txn__part_refusal(struct tsm *t)
+int txn__part_refusal(struct tsm *t, uint64_t client)
 {
 	int status = txn__part_owned(t) ? txn__claims_refusal(t) : ERR_WRONG_SHARD;
 
 	if (status)
 		return status;
+	if (txn__seal_refuses(t, client))
+		return ERR_READ_ONLY;
 	txn__stamp_raise(t, t->part.stamp_floor);
 	return t->moves.last.state != TSM_MOVE_FROZEN || txn__all_keys(t, is_thawed) ? 0 : ERR_BUSY;
 }

@@ -287,6 +287,7 @@ struct pins {
 	struct buf cursor; /* of the present one */
 	bool dirty;
 	bool short_of_space; /* in this entry */
+	uint64_t seal, writer; /* tsm_seal.c */
 
 	uint64_t hold_due_ns, sweep_due_ns; /* leader; 0: not armed */
 	uint64_t step_began_ns;		    /* of a sweep; 0: no pause is owed */
@@ -764,8 +765,8 @@ bool txn__all_keys(struct tsm *t, bool (*fn)(struct tsm *t, struct slice key, st
 /* Does this group own every key of t->part? */
 bool txn__part_owned(struct tsm *t);
 /* May t->part begin here? Then the clock passes its stamp floor. ERR_WRONG_SHARD, ERR_BUSY if it
- * touches a frozen range, or as txn__claims_refusal. */
-int txn__part_refusal(struct tsm *t);
+ * touches a frozen range, ERR_READ_ONLY for a seal, or as txn__claims_refusal. */
+int txn__part_refusal(struct tsm *t, uint64_t client);
 int txn__holdings_export(struct tsm *t, struct dec *d); /* as txn__pins_read */
 
 /* ---- tsm_deadlock.c ---- */

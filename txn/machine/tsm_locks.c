@@ -295,7 +295,7 @@ bool tsm_write_pending(struct tsm *t, struct slice key, struct slice to)
 	struct asker a = {.holders_only = false};
 
 	CHECK(!t->in_entry);
-	if (tsm_is_claimed(t, key, to))
+	if (tsm_is_claimed(t, key, to) || t->pins.seal % TSM_SEAL_MODES == TSM_SEAL_ALL)
 		return true;
 	return txn__is_frozen(t, key, to) || (t->lock_count > 0 && ask_want(t, &a, &w));
 }

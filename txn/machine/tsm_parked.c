@@ -77,7 +77,7 @@ static void answer_list(struct tsm *t, uint64_t token, uint64_t session)
 		if (session && (k->id.client != session || !k->wanted))
 			continue;
 		enc_u64(&reply, k->place);
-		enc_bool(&reply, session ? k->shared : k->wanted);
+		enc_bool(&reply, session ? k->shared : k->urgent);
 		enc_u64(&reply, k->id.client);
 		enc_u64(&reply, k->id.sequence);
 		enc_u64(&reply, k->stamp);

@@ -164,7 +164,7 @@ static struct tx *participant_new(struct tsm *t, struct slice bytes)
 static void prepare_begin(struct tsm *t, struct slice bytes, const struct command *c)
 {
 	struct tx *blocker, *tx;
-	int status = txn__decode_part(t, c->body) ? txn__part_refusal(t) : ERR_PROTO;
+	int status = txn__decode_part(t, c->body) ? txn__part_refusal(t, c->id.client) : ERR_PROTO;
 
 	if (status) {
 		vote_no(t, c, status);

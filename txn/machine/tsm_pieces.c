@@ -160,7 +160,7 @@ static int piece_check(struct tsm *t, const struct command *c)
 		return ERR_ABORTED;
 	if (txn__coord_find(t, c->id) || !txn__decode_part(t, c->body) || t->part.read_count)
 		return ERR_PROTO;
-	status = txn__part_refusal(t);
+	status = txn__part_refusal(t, c->id.client);
 	if (status)
 		return status;
 	if ((s ? s->bytes : 0) + charge(t, c->body) > t->cfg.large_bytes_max ||

@@ -8,7 +8,7 @@
  * In STATE: "tp" be64 id -> a pin's stamp and bytes; "th" -> the rest of struct pins. */
 #include "base/bytes.h"
 #include "base/u64.h"
-#include "txn/machine/tsm_internal.h"
+#include "txn/machine/tsm_seal_internal.h"
 
 #define MS_NS	      1000000ull
 #define SWEEP_NS      (10 * MS_NS) /* between two steps, at least */
@@ -27,16 +27,19 @@ void tsm_command_pin(struct buf *out, const struct tsm_pin_command *c)
 	enc_u64(out, c->sequence);
 	enc_u64(out, c->id);
 	enc_u64(out, c->number);
+	if (c->patient)
+		enc_bool(out, true);
 }
 
 void txn__dec_pin(struct dec *d, struct command *c)
 {
 	struct tsm_pin_command *p = &c->pin;
 
-	p->op = (enum tsm_pin_op)dec_u64_max(d, TSM_PIN_BAR);
+	p->op = (enum tsm_pin_op)dec_u64_max(d, TSM_PIN_SEAL);
 	p->sequence = c->id.sequence = dec_u64_max(d, TSM_READ_SEQ_BIT - 1);
-	p->id = dec_u64(d);
+	p->id = dec_u64_max(d, p->op == TSM_PIN_SEAL ? TSM_STAMP_MAX : UINT64_MAX);
 	p->number = dec_u64_max(d, p->op == TSM_PIN_HOLD ? HOLD_MS_MAX : TSM_STAMP_MAX);
+	p->patient = dec_rest(d).len > 0 && dec_bool(d);
 	if (p->op == 0 || (p->op == TSM_PIN_BAR && p->number > TSM_BAR_MS_MAX))
 		dec_fail(d);
 }
@@ -62,7 +65,8 @@ static void list_encode(struct tsm *t, struct buf *out)
 	}
 }
 
-static int list_decode(struct dec *d, struct tsm_pins *out)
+/* @target: of the parcel that ends with this list; or NULL. */
+static int list_decode(struct dec *d, struct tsm *target, struct tsm_pins *out)
 {
 	struct tsm_pins l = {.vacant = dec_bool(d)};
 	int err;
@@ -77,6 +81,8 @@ static int list_decode(struct dec *d, struct tsm_pins *out)
 		if (p->id <= (p > l.items ? p[-1].id : 0))
 			dec_fail(d);
 	}
+	if (target)
+		txn__seal_unpack(target, d);
 	err = dec_end(d);
 	if (err)
 		mem_free(l.items);
@@ -90,7 +96,7 @@ int tsm_pins_decode(struct slice reply, struct tsm_pins *out)
 	struct dec d;
 	int err = txn__reply_open(reply, &d);
 
-	return err ? err : list_decode(&d, out);
+	return err ? err : list_decode(&d, NULL, out);
 }
 
 struct tsm_pin *tsm_pins_find(const struct tsm_pins *l, uint64_t id)
@@ -223,6 +229,9 @@ void txn__pins_load(struct tsm *t, struct slice key, struct slice value)
 		s->sweeps = (uint32_t)dec_u64_max(&d, 2);
 		if (buf_set(&s->cursor, dec_bytes(&d, TSM_POSITION_MAX)) != 0)
 			txn__fail(t, ERR_NOMEM);
+	} else if (slice_eq(key, slice_str("tz"))) {
+		s->seal = dec_u64(&d);
+		s->writer = dec_u64(&d);
 	} else if (key.len == PIN_KEY_SIZE && key.p[1] == 'p') {
 		pin.id = be64_get(key.p + 2);
 		pin.stamp = dec_u64(&d);
@@ -292,7 +301,7 @@ static int on_hold(struct tsm *t, const struct tsm_pin_command *c, uint64_t *clo
 
 	if (c->id < s->hold_id || (c->id == s->hold_id && s->hold == HOLD_FREE))
 		return ERR_ABORTED;
-	if (txn__claims_want(t, 0, TXN_PLACES)) /* their holders have changes in memory */
+	if (txn__claims_ask(t, 0, TXN_PLACES, !c->patient)) /* their holders have changes in memory */
 		return ERR_WOULD_BLOCK;
 	if (c->id > s->hold_id || is_meta(t))
 		txn__arm(t, &s->hold_due_ns, c->number * MS_NS);
@@ -410,9 +419,13 @@ void txn__on_pin(struct tsm *t, const struct command *cmd)
 	case TSM_PIN_SHORT:
 		t->pins.short_of_space = true;
 		break;
+	case TSM_PIN_SEAL:
+		status = txn__on_seal(t, c);
+		clock = t->pins.seal;
+		break;
 	case TSM_PIN_BAR:
 		txn__claims_bar(t, c->number);
-		clock = c->id > 0 && !txn__claims_want(t, 0, TXN_PLACES);
+		clock = c->id > 0 && !txn__claims_ask(t, 0, TXN_PLACES, !c->patient);
 		break;
 	}
 	if (c->sequence)
@@ -427,6 +440,7 @@ void txn__pins_pack(struct tsm *t, struct buf *out)
 	enc_u64(out, t->last);
 	enc_u64(out, t->pins.hold_id - (t->pins.hold != HOLD_FREE));
 	list_encode(t, out);
+	txn__seal_pack(t, out);
 }
 
 static int unpack(struct tsm *t, struct slice parcel, uint64_t *settled, struct tsm_pins *theirs)
@@ -438,7 +452,7 @@ static int unpack(struct tsm *t, struct slice parcel, uint64_t *settled, struct 
 	dec_init(&d, parcel);
 	clock = dec_u64_max(&d, TSM_STAMP_MAX);
 	*settled = dec_u64(&d);
-	err = list_decode(&d, theirs);
+	err = list_decode(&d, t, theirs);
 	if (!err)
 		txn__stamp_raise(t, clock);
 	return err;

@@ -1,7 +1,7 @@
 /* Local reads: the driver has made sure that this replica's state is current. A read meets the
  * locks of transactions that may have been decided already (X and I), so it waits for them; and
  * when that takes long it is proposed and stands in line for its S locks as any command does. */
-#include "txn/machine/tsm_internal.h"
+#include "txn/machine/tsm_seal_internal.h"
 
 #define PROPOSAL_ROOM 1024u /* what a proposal puts around the part: its home key above all */
 
@@ -52,7 +52,7 @@ static bool try_read(struct tsm *t, uint64_t token, struct slice part, struct tx
 
 	if (txn__part_owned(t)) {
 		txn__claims_shorten_scan(t);
-		status = txn__claims_refusal(t);
+		status = txn__seal_refuses(t, 0) ? ERR_READ_ONLY : txn__claims_refusal(t);
 	}
 	if (status) {
 		if (status != ERR_BUSY || !txn__park_read(t, token, part))
@@ -76,6 +76,16 @@ static bool try_read(struct tsm *t, uint64_t token, struct slice part, struct tx
 		txn__read_done(t, token, buf_slice(&t->reply));
 	}
 	return true;
+}
+
+bool tsm_read_is_pinned(struct slice body)
+{
+	struct dec d;
+	uint64_t kind;
+
+	dec_init(&d, body);
+	kind = dec_u64(&d);
+	return kind == PART_AT_PIN || kind == PART_QUERY;
 }
 
 /* False: @body is an ordinary part. */

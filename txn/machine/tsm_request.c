@@ -54,7 +54,7 @@ static int check(struct tsm *t, const struct command *c)
 		return ERR_PROTO;
 	if (!t->cfg.store->owns(t->cfg.store, c->home, (struct slice){0}))
 		return ERR_WRONG_SHARD;
-	status = txn__part_refusal(t);
+	status = txn__part_refusal(t, c->id.client);
 	if (status || !c->lock)
 		return status;
 	lock = txn__coord_find(t, txn_id_of(c->id.client, c->lock));

@@ -64,7 +64,7 @@ static int pin_command(enum tsm_pin_op op, uint64_t id, uint64_t number)
 	int status = 1;
 
 	txh_forget_outs(&h);
-	tsm_command_pin(&b, &(struct tsm_pin_command){op, ++sequence, id, number});
+	tsm_command_pin(&b, &(struct tsm_pin_command){op, ++sequence, id, number, false});
 	txh_apply(&h, &b);
 	CHECK_OK(tsm_reply_head(txh_last(&h, TSM_REPLY)->out.bytes, &status, &clock_told, &failed));
 	return status;

@@ -174,10 +174,10 @@ static void pin(uint64_t id)
 {
 	struct buf hold = BUF_INIT, release = BUF_INIT;
 
-	tsm_command_pin(&hold, &(struct tsm_pin_command){TSM_PIN_HOLD, slot + 1, id, 250});
+	tsm_command_pin(&hold, &(struct tsm_pin_command){TSM_PIN_HOLD, slot + 1, id, 250, false});
 	CHECK_OK(run_entry(hold, tsm_apply));
 	tsm_command_pin(&release, &(struct tsm_pin_command){TSM_PIN_RELEASE, slot + 1, id,
-							    tsm_clock(sides[0].tsm)});
+							    tsm_clock(sides[0].tsm), false});
 	CHECK_OK(run_entry(release, tsm_apply));
 }
 

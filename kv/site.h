@@ -88,6 +88,9 @@ int kv_site_commit(struct kv_client *c, struct kv_site *s, const char *name, str
  * Call it before each commit. Quotas have no effect until the state is SOURCE. */
 int kv_site_copy_meta(struct kv_client *source, struct kv_client *standby, struct msg *m);
 
+/* Finds the latest step. With @keeps, it does not expire while this client's session lasts; that
+ * needs the role mirror or admin. ERR_INVAL: the store is no standby; ERR_NOT_FOUND. */
+int kv_site_find_latest(struct kv_client *c, bool keeps, struct kv_snap *out, struct msg *m);
 /* The snapshot that has @id, and can be read. ERR_NOT_FOUND, also if it is broken or being dropped. */
 int kv_snap_find_id(struct kv_client *c, uint64_t id, struct kv_snap *out, struct msg *m);
 
@@ -101,6 +104,7 @@ struct kv_follower { /* a standby, as its source knows it */
 	uint64_t base_id;      /* the snapshot of its last finished step; 0: none, or dropped */
 	uint64_t base_time_ns; /* its moment, also after a drop; 0: no step has finished */
 	uint64_t dropped_ns;   /* when the source dropped its snapshots for space; a step clears it */
+	uint64_t session; /* 0 in all lists; else the record keeps a step for kv_site_find_latest */
 };
 
 struct kv_followers {
@@ -125,8 +129,12 @@ int kv_follower_report(struct kv_client *c, const struct kv_follow *f, struct ms
  * up to 15 minutes for a silent mount. Errors as of kv_snap_create. */
 int kv_follower_snapshot(struct kv_client *c, const struct kv_follow *f, struct kv_snap *out,
 			 struct msg *m);
-/* Deletes the record; the store then drops its snapshots. Revoking its credential does the same. */
+/* For admins: deletes the record. The store then drops its snapshots.
+ * Revoking its credential does the same. */
 int kv_follower_forget(struct kv_client *c, const struct kv_follower *f, struct msg *m);
+
+/* For nodes: may the role mirror, with the credential @pass, send @m to meta? Pure. */
+bool kv_mirror_may_write(const struct txn_mini *m, uint32_t pass);
 
 /* ---- for monitoring on meta's leader: kv_snap_keeper.sites ---- */
 

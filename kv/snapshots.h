@@ -27,6 +27,8 @@ enum kv_snap_kind {
 	KV_SNAP_TEMPORARY, /* it goes with the session `owner` */
 	KV_SNAP_WEEKLY,
 	KV_SNAP_MONTHLY,
+	KV_SNAP_BASE, /* of a follower (site.h), whose credential is `owner` */
+	KV_SNAP_STEP, /* of a standby */
 };
 
 struct kv_snap {
@@ -59,7 +61,7 @@ static inline uint64_t kv_snap_schedule_total(struct kv_snap_schedule s)
 
 static inline bool kv_snap_is_scheduled(const struct kv_snap *s)
 {
-	return s->kind != KV_SNAP_MANUAL && s->kind != KV_SNAP_TEMPORARY;
+	return s->kind != KV_SNAP_MANUAL && s->kind != KV_SNAP_TEMPORARY && s->kind < KV_SNAP_BASE;
 }
 
 struct kv_snaps {
@@ -69,6 +71,7 @@ struct kv_snaps {
 	uint64_t version;	/* of the catalog: see kv_snaps_watch */
 	uint64_t loose_bytes;	/* see kv_snaps_measure */
 	uint64_t backup_ns;	/* see kv_snaps_record_backup; 0: none */
+	uint64_t latest_id;	/* of a standby's last step (site.h); else 0 */
 };
 
 /* ---- reading the catalog; an older store has an empty one ---- */
@@ -99,8 +102,9 @@ struct kv_snap_request {
 int kv_snap_create(struct kv_client *c, const struct kv_snap_request *q, struct kv_snap *out,
 		   struct msg *m);
 /* Returns when no group has it any more; its space returns in the background. ERR_NOT_FOUND. After
- * ERR_TIMEOUT the store goes on alone. */
+ * ERR_TIMEOUT the store goes on alone. ERR_PERM: a mirror needs it. */
 int kv_snap_drop(struct kv_client *c, const char *name, struct msg *m);
+int kv_snap_drop_forced(struct kv_client *c, const char *name, struct msg *m); /* even then */
 int kv_snap_publish(struct kv_client *c, const char *name, bool published, struct msg *m);
 int kv_snaps_schedule(struct kv_client *c, struct kv_snap_schedule s, struct msg *m); /* ERR_LIMIT */
 /* For monitoring: a backup holds the whole store as of @time_ns. The catalog keeps the latest. */
@@ -108,8 +112,21 @@ int kv_snaps_record_backup(struct kv_client *c, uint64_t time_ns, struct msg *m)
 
 /* ---- for meta's leader ---- */
 
+struct kv_sites;
+enum kv_snap_credential { KV_CREDENTIAL_OTHER, KV_CREDENTIAL_MIRROR, KV_CREDENTIAL_REVOKED };
+
+struct kv_snap_holder { /* of the oldest claim that a mirror's snapshot has met */
+	uint64_t session;
+	uint64_t renewal, since_ns; /* the version of its record, and when that was first seen */
+	bool silent;
+};
+
 struct kv_snap_keeper { /* zero-initialise */
 	void (*changed)(const char *name, const struct kv_snap *now); /* NULL: it is gone. Optional */
+	/* Optional. */
+	enum kv_snap_credential (*credential)(struct kv_snap_keeper *k, uint32_t pass);
+	/* Borrowed, or NULL. Each round fills it; its owner releases the followers at the end. */
+	struct kv_sites *sites;
 
 	/* What the last round found, for monitoring. */
 	uint32_t ready, broken;
@@ -124,6 +141,10 @@ struct kv_snap_keeper { /* zero-initialise */
 	uint32_t tries;
 	uint64_t surveyed, survey_ns; /* the catalog's version at the last survey; the next one */
 	uint32_t number;	      /* of the cluster then */
+	uint64_t sealed;	      /* the generation that all groups have confirmed, */
+	uint32_t sealed_number;	      /* under this number of the cluster */
+	uint64_t space_ns;	      /* the next look at the free space */
+	struct kv_snap_holder holder;
 };
 /* One round: takes, drops and expires snapshots, and compares the catalog with the groups. Then waits
  * until there may be more to do, for some seconds at most. */

@@ -2,11 +2,18 @@
 
 #include "base/mem.h"
 
+#define WIRE_ROLE_MIRROR (KV_ROLE_NODE + 1u)
+
 const char *kv_role_name(enum kv_role role)
 {
 	static const char *const names[] = {"none", "user", "read-only mount", "mount", "admin", "node"};
 
 	return names[role];
+}
+
+const char *kv_role_text(enum kv_role role, const struct kv_pass *p)
+{
+	return p->mirror ? "mirror" : kv_role_name(role);
 }
 
 const char *kv_door_name(enum kv_door door)
@@ -126,7 +133,7 @@ void kv_pass_encode(struct buf *out, const struct kv_pass *p)
 
 	enc_u64(out, p->number);
 	enc_u64(out, p->state);
-	enc_u64(out, p->role);
+	enc_u64(out, p->mirror ? WIRE_ROLE_MIRROR : p->role);
 	kv_public_encode(out, &p->key);
 	kv_public_encode(out, &p->token);
 	enc_str(out, p->name);
@@ -145,10 +152,13 @@ void kv_pass_encode(struct buf *out, const struct kv_pass *p)
 void kv_pass_decode(struct dec *d, struct kv_pass *out)
 {
 	struct kv_export *e = &out->export;
+	uint64_t role;
 
 	*out = (struct kv_pass){.number = (uint32_t)dec_u64_max(d, KV_PASS_NUMBER_MAX)};
 	out->state = (enum kv_pass_state)dec_u64_max(d, KV_PASS_REVOKED);
-	out->role = (enum kv_role)dec_u64_max(d, KV_ROLE_NODE);
+	role = dec_u64_max(d, WIRE_ROLE_MIRROR);
+	out->mirror = role == WIRE_ROLE_MIRROR;
+	out->role = out->mirror ? KV_ROLE_READER : (enum kv_role)role;
 	kv_public_decode(d, &out->key);
 	kv_public_decode(d, &out->token);
 	dec_text(d, out->name, sizeof(out->name));
@@ -170,12 +180,20 @@ static bool is_open_offer(const struct kv_access *a, const struct kv_pass *p)
 	return a->door == KV_DOOR_CLOSED && p && p->state == KV_PASS_OFFERED;
 }
 
+/* Released programs must still read a roster, so there the role mirror is a row, too. */
+static bool has_mirror_row(const struct kv_access *a, const struct kv_pass *p)
+{
+	return a->door == KV_DOOR_CLOSED && p->mirror;
+}
+
 static void encode_rows(struct buf *out, const struct kv_access *a)
 {
 	uint32_t count = a->adopted_count;
 
-	for (uint32_t i = 0; i < a->pass_count; i++)
+	for (uint32_t i = 0; i < a->pass_count; i++) {
 		count += is_open_offer(a, &a->passes[i]) && a->passes[i].offered_s;
+		count += has_mirror_row(a, &a->passes[i]);
+	}
 	enc_u64(out, count);
 	for (uint32_t i = 0; i < a->adopted_count; i++) {
 		enc_u64(out, a->adopted[i].client);
@@ -184,6 +202,10 @@ static void encode_rows(struct buf *out, const struct kv_access *a)
 	for (uint32_t i = 0; i < a->pass_count; i++) {
 		const struct kv_pass *p = &a->passes[i];
 
+		if (has_mirror_row(a, p)) {
+			enc_u64(out, 0);
+			enc_u64(out, p->number);
+		}
 		if (!is_open_offer(a, p) || !p->offered_s)
 			continue;
 		enc_u64(out, (uint64_t)p->offered_s << 32 | p->expires_s);
@@ -201,7 +223,9 @@ static void decode_rows(struct dec *d, struct kv_access *a)
 		uint32_t number = (uint32_t)dec_u64_max(d, KV_PASS_NUMBER_MAX);
 		struct kv_pass *p = kv_access_pass(a, number);
 
-		if (is_open_offer(a, p)) {
+		if (value == 0 && a->door == KV_DOOR_CLOSED && p && p->role == KV_ROLE_READER) {
+			p->mirror = true;
+		} else if (is_open_offer(a, p)) {
 			p->offered_s = (uint32_t)(value >> 32);
 			p->expires_s = (uint32_t)value;
 		} else {
@@ -217,8 +241,12 @@ void kv_access_encode(struct buf *out, const struct kv_access *a)
 	kv_public_encode(out, &a->cluster);
 	enc_u64(out, a->last_number);
 	enc_u64(out, a->pass_count);
-	for (uint32_t i = 0; i < a->pass_count; i++)
-		kv_pass_encode(out, &a->passes[i]);
+	for (uint32_t i = 0; i < a->pass_count; i++) {
+		struct kv_pass p = a->passes[i];
+
+		p.mirror &= !has_mirror_row(a, &p);
+		kv_pass_encode(out, &p);
+	}
 	encode_rows(out, a);
 }
 

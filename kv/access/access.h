@@ -41,6 +41,7 @@ struct kv_pass { /* one line of `paxfs access ls` */
 	uint32_t number; /* from 1, never given twice */
 	enum kv_pass_state state;
 	enum kv_role role;
+	bool mirror; /* with KV_ROLE_READER: the role mirror (docs/internals/sites.md) */
 	struct net_public key;	 /* none while it is offered */
 	struct net_public token; /* net_secret_public() of its token; or none */
 	char name[KV_ACCESS_NAME_SIZE];
@@ -69,9 +70,11 @@ struct kv_access { /* zeros: an open store */
 struct kv_identity { /* of a connection */
 	enum kv_role role;
 	uint32_t pass; /* its number; 0: nodes, local users, and everybody in an open store */
+	bool mirror;   /* as in its pass */
 };
 
 const char *kv_role_name(enum kv_role role);
+const char *kv_role_text(enum kv_role role, const struct kv_pass *p); /* or "mirror" */
 const char *kv_door_name(enum kv_door door);
 bool kv_access_name_ok(const char *name); /* printable ASCII, no space, no '-' in front */
 

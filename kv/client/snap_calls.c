@@ -2,13 +2,13 @@
 #include <inttypes.h>
 
 #include "base/u64.h"
-#include "kv/client/snap_internal.h"
+#include "kv/client/site_internal.h"
 
 #define LOOK_NS	     (1 * NS_PER_S)
 #define DROP_NS	     (20 * NS_PER_S)
 #define NAME_SYMBOLS "._-:@+"
 
-static bool name_is_valid(const char *name)
+bool kv__snap_name_is_valid(const char *name)
 {
 	size_t len = strlen(name);
 
@@ -32,6 +32,9 @@ static int explain(struct msg *m, int err, const char *name)
 	case ERR_ACCESS:
 	case ERR_OUTCOME:
 		return msg_set(m, ERR_ACCESS, "permission denied: this needs the admin role");
+	case ERR_PERM:
+		return msg_set(m, err, "a mirror needs snapshot \"%s\"; `--force` deletes it anyway",
+			       name);
 	case ERR_LIMIT:
 		return msg_set(m, err, "the store has %u snapshots; remove one first", KV_SNAPS_MAX);
 	case ERR_TIMEOUT:
@@ -54,8 +57,14 @@ static int check_level(struct kv_client *c)
 int kv_snaps_list(struct kv_client *c, struct kv_snaps *out, struct msg *m)
 {
 	struct snap_head head;
+	struct kv_sites sites;
+	int err = kv__snaps_read(c, kv__deadline(c), out, &head, &sites);
 
-	return explain(m, kv__snaps_read(c, kv__deadline(c), out, &head), "");
+	if (err)
+		return explain(m, err, "");
+	out->latest_id = kv_site_is_standby(&sites.own) ? sites.own.latest_id : 0;
+	kv_followers_release(&sites.followers);
+	return 0;
 }
 
 int kv_snaps_measure(struct kv_client *c, struct kv_snaps *l, struct msg *m)
@@ -96,7 +105,8 @@ static int explain_broken(struct msg *m, const char *name)
 int kv_snap_find(struct kv_client *c, const char *name, struct kv_snap *out, struct msg *m)
 {
 	struct snap_edit e = {0};
-	int err = name_is_valid(name) ? kv__snap_get(c, name, kv__deadline(c), &e) : ERR_NOT_FOUND;
+	int err = kv__snap_name_is_valid(name) ? kv__snap_get(c, name, kv__deadline(c), &e)
+					       : ERR_NOT_FOUND;
 
 	if (!err)
 		err = check_readable(&e);
@@ -142,28 +152,72 @@ static int mark_dropping(struct snap_edit *e, void *ctx)
 {
 	struct kv_snap *s = ctx;
 
-	if (!e->exists || (s->token && s->token != e->snap.token))
+	if (!e->exists || (s->token && (s->token != e->snap.token || s->kind != e->snap.kind)))
 		return s->token ? SNAP_UNCHANGED : ERR_NOT_FOUND;
 	e->snap.state = KV_SNAP_DROPPING;
 	*s = e->snap;
 	return 0;
 }
 
-int kv_snap_drop(struct kv_client *c, const char *name, struct msg *m)
+int kv__snap_discard(struct kv_client *c, const struct kv_snap *s)
 {
-	struct kv_snap s = {0};
-	int err = name_is_valid(name) ? kv__snap_edit(c, name, kv__deadline(c), mark_dropping, &s)
-				      : ERR_NOT_FOUND;
+	struct kv_snap copy = *s;
+
+	if (s->state == KV_SNAP_DROPPING)
+		return 0;
+	return kv__snap_edit(c, s->name, kv__deadline(c), mark_dropping, &copy);
+}
+
+struct removal {
+	struct kv_client *c;
+	bool forced;
+	struct kv_snap snap;
+};
+
+static int mark_unless_needed(struct snap_edit *e, void *ctx)
+{
+	struct removal *r = ctx;
+	struct kv_sites sites;
+	bool is_base = e->snap.kind == KV_SNAP_BASE && e->snap.state == KV_SNAP_READY;
+	int err = mark_dropping(e, &r->snap);
+
+	if (err || e->snap.kind == KV_SNAP_TEMPORARY)
+		return err;
+	err = kv__sites_read(r->c, &sites);
+	if (!err && (is_base || kv__sites_need(&sites, &e->snap)))
+		err = r->forced ? kv__sites_give_up(r->c, &sites, e->snap.id) : ERR_PERM;
+	kv_followers_release(&sites.followers);
+	return err;
+}
+
+static int drop(struct kv_client *c, const char *name, bool forced, struct msg *m)
+{
+	struct removal r = {.c = c, .forced = forced};
+	int err = kv__snap_name_is_valid(name)
+			  ? kv__snap_edit(c, name, kv__deadline(c), mark_unless_needed, &r)
+			  : ERR_NOT_FOUND;
 
 	if (err)
 		return explain(m, err, name);
-	err = await(c, &s, DROP_NS, NULL);
+	err = await(c, &r.snap, DROP_NS, NULL);
+	if (!err) /* the keeper has taken the removal back */
+		err = ERR_PERM;
 	if (err == ERR_WOULD_BLOCK)
 		return msg_set(m, ERR_TIMEOUT,
 			       "a group does not answer (see `paxfs health`); the store finishes "
 			       "removing \"%s\" when it does",
 			       name);
 	return explain(m, err == ERR_NOT_FOUND ? 0 : err, name);
+}
+
+int kv_snap_drop(struct kv_client *c, const char *name, struct msg *m)
+{
+	return drop(c, name, false, m);
+}
+
+int kv_snap_drop_forced(struct kv_client *c, const char *name, struct msg *m)
+{
+	return drop(c, name, true, m);
 }
 
 /* ---- creating ---- */
@@ -204,6 +258,14 @@ static int wish(struct kv_client *c, struct kv_snap *s)
 
 static int explain_failure(struct msg *m, const struct kv_snap *s)
 {
+	if (s->err == ERR_READ_ONLY)
+		return msg_set(m, s->err,
+			       "the store is a standby: only its mirror takes snapshots, and `paxfs "
+			       "snapshot schedule` keeps them");
+	if (s->err == ERR_NOSPACE && s->kind == KV_SNAP_BASE)
+		return msg_set(m, s->err, "too little space is left for the snapshot of a mirror");
+	if (s->err == ERR_LIMIT && s->group == 0)
+		return msg_set(m, s->err, "this credential has too many snapshots");
 	if (s->err == ERR_WOULD_BLOCK)
 		return msg_set(m, ERR_TIMEOUT,
 			       "a claim or a large transaction does not end; see `paxfs health`");
@@ -216,24 +278,43 @@ static int explain_failure(struct msg *m, const struct kv_snap *s)
 static int await_ready(struct kv_client *c, struct kv_snap *s, const struct kv_snap_request *q,
 		       struct msg *m)
 {
-	int err = await(c, s, SNAP_CREATE_NS, q);
+	int err = await(c, s, SNAP_CREATE_NS + (s->kind == KV_SNAP_BASE ? SITE_PATIENCE_NS : 0), q);
 
 	if (err == ERR_NOT_FOUND || (!err && s->state == KV_SNAP_DROPPING))
 		return msg_set(m, ERR_CANCELED, "somebody has removed \"%s\" meanwhile", s->name);
-	if (err)
-		return explain(m, err == ERR_WOULD_BLOCK ? ERR_TIMEOUT : err, s->name);
-	if (s->state == KV_SNAP_FAILED)
+	if (err == ERR_WOULD_BLOCK)
+		s->err = err;
+	else if (err)
+		return explain(m, err, s->name);
+	if (err || s->state == KV_SNAP_FAILED)
 		return explain_failure(m, s);
 	return s->state == KV_SNAP_BROKEN ? explain_broken(m, s->name) : 0;
+}
+
+int kv__snap_take(struct kv_client *c, struct kv_snap *s, const struct kv_snap_request *q,
+		  struct msg *m)
+{
+	int err;
+
+	s->time_ns = env_wall_ns(c->cfg.env);
+	s->token = env_random(c->cfg.env) | 1;
+	err = explain(m, wish(c, s), s->name);
+	if (!err)
+		err = await_ready(c, s, q, m);
+	if (!err)
+		return 0;
+	fiber_interrupt_clear();
+	(void)kv__snap_edit(c, s->name, env_mono_ns(c->cfg.env) + SNAP_CALL_NS, mark_dropping, s);
+	return err;
 }
 
 int kv_snap_create(struct kv_client *c, const struct kv_snap_request *q, struct kv_snap *out,
 		   struct msg *m)
 {
-	struct kv_snap s = {.time_ns = env_wall_ns(c->cfg.env), .token = env_random(c->cfg.env) | 1};
+	struct kv_snap s = {0};
 	int err;
 
-	if (!name_is_valid(q->name))
+	if (!kv__snap_name_is_valid(q->name))
 		return msg_set(m, ERR_INVAL,
 			       "\"%s\" cannot name a snapshot: use 1 to %u letters, digits and %s, and "
 			       "do not begin with . or -",
@@ -247,15 +328,9 @@ int kv_snap_create(struct kv_client *c, const struct kv_snap_request *q, struct 
 	}
 	if (err)
 		return explain(m, err, s.name);
-	err = explain(m, wish(c, &s), s.name);
+	err = kv__snap_take(c, &s, q, m);
 	if (!err)
-		err = await_ready(c, &s, q, m);
-	if (!err) {
 		*out = s;
-		return 0;
-	}
-	fiber_interrupt_clear();
-	(void)kv__snap_edit(c, q->name, env_mono_ns(c->cfg.env) + SNAP_CALL_NS, mark_dropping, &s);
 	return err;
 }
 
@@ -272,7 +347,7 @@ static int set_backup(struct snap_edit *e, void *ctx)
 	const struct backup *b = ctx;
 	struct snap_head head;
 	struct kv_snaps l;
-	int err = kv__snaps_read(b->c, kv__deadline(b->c), &l, &head);
+	int err = kv__snaps_read(b->c, kv__deadline(b->c), &l, &head, NULL);
 	uint64_t now_ns = env_wall_ns(b->c->cfg.env), last_ns = l.backup_ns;
 
 	kv_snaps_release(&l);
@@ -299,7 +374,7 @@ static int set_published(struct snap_edit *e, void *ctx)
 
 int kv_snap_publish(struct kv_client *c, const char *name, bool published, struct msg *m)
 {
-	int err = name_is_valid(name)
+	int err = kv__snap_name_is_valid(name)
 			  ? kv__snap_edit(c, name, kv__deadline(c), set_published, &published)
 			  : ERR_NOT_FOUND;
 
@@ -322,7 +397,6 @@ static int check_annex_level(struct kv_client *c)
 static int set_schedule(struct snap_edit *e, void *ctx)
 {
 	e->head.schedule = *(const struct kv_snap_schedule *)ctx;
-	e->head.has_annex |= needs_annex(e->head.schedule);
 	return 0;
 }
 

@@ -66,12 +66,17 @@ static int list_pins(void *ctx, uint32_t i)
 	return g->err;
 }
 
-int kv__snap_survey(struct kv_client *c, struct snap_survey *s)
+void kv__snap_survey_init(struct kv_client *c, struct snap_survey *s)
 {
 	*s = (struct snap_survey){.c = c, .count = c->layout.group_count - 1};
 	s->groups = mem_must_alloc(c->layout.group_count * sizeof(*s->groups));
 	for (uint32_t i = 0; i < s->count; i++)
 		s->groups[i] = (struct snap_group){.id = c->layout.groups[i + 1].id, .err = ERR_NOMEM};
+}
+
+int kv__snap_survey(struct kv_client *c, struct snap_survey *s)
+{
+	kv__snap_survey_init(c, s);
 	return kv_fan_out(s->count, list_pins, s);
 }
 
@@ -166,6 +171,14 @@ static int bar_group(void *ctx, uint32_t i)
 	return hold(k, k->s->groups[i].id, LARGE_POLL_NS, k->deadline_ns - SNAP_CALL_NS);
 }
 
+int kv__snap_drain_claims(struct snap_survey *s)
+{
+	struct cut k = {.s = s, .command = {.id = 1, .patient = s->patient}};
+
+	begin_step(&k, TSM_PIN_BAR, TSM_BAR_MS_MAX, LARGE_WAIT_NS + SNAP_CALL_NS);
+	return kv_fan_out(s->count, bar_group, &k);
+}
+
 /* If claims were in the way, waits for their end while no write pauses. The bar outlasts this attempt,
  * so the next one meets no new claims. */
 static int await_claims(struct cut *k, int err)
@@ -173,8 +186,7 @@ static int await_claims(struct cut *k, int err)
 	for (uint32_t i = 0; i < k->s->count; i++) {
 		if (k->s->groups[i].err != ERR_WOULD_BLOCK)
 			continue;
-		begin_step(k, TSM_PIN_BAR, TSM_BAR_MS_MAX, LARGE_WAIT_NS + SNAP_CALL_NS);
-		(void)kv_fan_out(k->s->count, bar_group, k);
+		(void)kv__snap_drain_claims(k->s);
 		return ERR_WOULD_BLOCK;
 	}
 	return err;
@@ -182,7 +194,7 @@ static int await_claims(struct cut *k, int err)
 
 int kv__snap_cut(struct snap_survey *s, uint64_t id, uint64_t hold_ms, uint64_t *time_ns)
 {
-	struct cut k = {.s = s, .command.id = id};
+	struct cut k = {.s = s, .command = {.id = id, .patient = s->patient}};
 	struct env *env = s->c->cfg.env;
 	int err, ended;
 

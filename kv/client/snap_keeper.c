@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/cover.h"
-#include "kv/client/snap_internal.h"
+#include "kv/client/site_internal.h"
 
 #define HOLD_MS	       250u /* doubles with each failed attempt, for slow disks */
 #define DOUBLINGS_MAX  3u
@@ -16,6 +16,8 @@
 #define FAILED_NS      (600 * NS_PER_S) /* then nobody waits for the failure any more */
 #define SURVEY_NS      (60 * NS_PER_S)
 #define IDLE_NS	       (5 * NS_PER_S)
+#define MIRROR_NS      NS_PER_S /* instead, in a store with a mirror */
+#define AGAIN_NS       (10 * NS_PER_MS)
 #define SOON_NS	       (500 * NS_PER_MS)
 
 _Static_assert(LARGE_WAIT_NS + TRY_NS < SNAP_CREATE_NS && SNAP_CREATE_NS < FAILED_NS,
@@ -26,6 +28,7 @@ struct round {
 	struct kv_snap_keeper *k;
 	struct kv_snaps list;
 	struct snap_head head;
+	struct kv_sites sites;
 	uint32_t number; /* of the cluster */
 	struct snap_survey survey;
 	int survey_err;
@@ -230,6 +233,7 @@ static void take(struct round *r, const struct kv_snap *s)
 {
 	struct attempt a = {.snap = *s, .number = r->number};
 	struct kv_snap_keeper *k = r->k;
+	uint64_t wait_ns;
 	uint32_t doublings;
 	int err;
 
@@ -241,12 +245,16 @@ static void take(struct round *r, const struct kv_snap *s)
 		return;
 	}
 	doublings = k->tries < DOUBLINGS_MAX ? k->tries : DOUBLINGS_MAX;
-	err = attempt(r, &a, doublings);
+	r->survey.patient = kv__snap_is_patient(k, s);
+	wait_ns = r->survey.patient ? SITE_PATIENCE_NS : LARGE_WAIT_NS;
+	if (r->survey.patient && kv__snap_awaits_holder(&r->survey, &k->holder))
+		r->sites.awaited = k->holder.session;
+	err = r->sites.awaited ? ERR_WOULD_BLOCK : attempt(r, &a, doublings);
 	k->tries += err != ERR_WOULD_BLOCK;
 	k->retry_ns = err == ERR_WOULD_BLOCK ? 0 : now_ns(r) + (BACKOFF_NS << doublings);
 	if (!err || err == ERR_CONDITION || err == ERR_INTERRUPTED)
 		return;
-	if (now_ns(r) - k->since_ns >= (k->tries >= TRIES_MIN ? TRY_NS : LARGE_WAIT_NS)) {
+	if (now_ns(r) - k->since_ns >= (k->tries >= TRIES_MIN ? TRY_NS : wait_ns)) {
 		move_to(r, &a.snap, KV_SNAP_FAILED, err, kv__snap_culprit(&r->survey));
 		k->token = 0;
 	}
@@ -254,7 +262,7 @@ static void take(struct round *r, const struct kv_snap *s)
 
 /* ---- a round ---- */
 
-static bool owner_is_gone(struct round *r, uint64_t owner)
+bool kv__snap_owner_is_gone(struct kv_client *c, uint64_t session)
 {
 	struct buf key = BUF_INIT;
 	struct txn_result result;
@@ -263,10 +271,10 @@ static bool owner_is_gone(struct round *r, uint64_t owner)
 
 	txn_mini_init(&m);
 	txn_result_init(&result);
-	kv_session_key(&key, owner);
+	kv_session_key(&key, session);
 	buf_must(&key);
 	txn_if_exists(&m, buf_slice(&key));
-	err = kv__exec_as(r->c, &m, 0, now_ns(r) + SNAP_CALL_NS, &result);
+	err = kv__exec_as(c, &m, 0, env_mono_ns(c->cfg.env) + SNAP_CALL_NS, &result);
 	txn_result_release(&result);
 	txn_mini_release(&m);
 	buf_release(&key);
@@ -275,11 +283,17 @@ static bool owner_is_gone(struct round *r, uint64_t owner)
 
 static bool is_unwanted(struct round *r, const struct kv_snap *s)
 {
-	if (s->state == KV_SNAP_DROPPING || kv_snap_is_scheduled(s))
+	if (s->state == KV_SNAP_DROPPING || kv_snap_is_scheduled(s) || kv__sites_need(&r->sites, s))
 		return false;
 	if (s->state == KV_SNAP_FAILED && env_wall_ns(r->c->cfg.env) - s->time_ns >= FAILED_NS)
 		return true;
-	return s->kind == KV_SNAP_TEMPORARY && owner_is_gone(r, s->owner);
+	return s->kind == KV_SNAP_TEMPORARY && kv__snap_owner_is_gone(r->c, s->owner);
+}
+
+/* A patient snapshot may wait for long, so all others come first. */
+static unsigned rank_of(const struct round *r, const struct kv_snap *s)
+{
+	return s ? 1u + (s->token == r->k->token) + 2u * !kv__snap_is_patient(r->k, s) : 0;
 }
 
 static void reconcile(struct round *r)
@@ -296,7 +310,7 @@ static void reconcile(struct round *r)
 			move_to(r, s, KV_SNAP_BROKEN, 0, lacks->id);
 		else if (s->state == KV_SNAP_PENDING && s->number < r->number)
 			settle(r, s);
-		else if (s->state == KV_SNAP_PENDING && (!pending || s->token == r->k->token))
+		else if (s->state == KV_SNAP_PENDING && rank_of(r, s) > rank_of(r, pending))
 			pending = s;
 	}
 	for (const struct snap_group *g = r->survey.groups; g < r->survey.groups + r->survey.count; g++)
@@ -338,27 +352,42 @@ static bool count(struct round *r)
 	return temporary;
 }
 
+/* Takes the round's followers. */
+static void show_sites(struct round *r)
+{
+	struct kv_sites *shown = r->k->sites;
+
+	kv__followers_omit_readers(&r->sites.followers);
+	kv_followers_release(shown ? &shown->followers : &r->sites.followers);
+	if (shown)
+		*shown = r->sites;
+}
+
 void kv_snaps_keep(struct kv_client *c, struct kv_snap_keeper *k)
 {
 	struct round r = {.c = c, .k = k};
 	uint64_t wait_ns, version;
-	int err = kv__snaps_read(c, now_ns(&r) + SNAP_CALL_NS, &r.list, &r.head);
+	int err = kv__snaps_read(c, now_ns(&r) + SNAP_CALL_NS, &r.list, &r.head, &r.sites);
 
-	if (err) {
-		(void)fiber_sleep(SOON_NS);
+	if (err || kv__sites_keep(c, k, &r.list, &r.sites)) {
+		kv_followers_release(&r.sites.followers);
+		kv_snaps_release(&r.list);
+		(void)fiber_sleep(err ? SOON_NS : AGAIN_NS);
 		return;
 	}
 	r.number = c->number;
-	wait_ns = count(&r) ? SOON_NS : IDLE_NS;
+	wait_ns = r.sites.own.version || r.sites.followers.count ? MIRROR_NS : IDLE_NS;
+	wait_ns = count(&r) ? SOON_NS : wait_ns;
 	if (r.list.version || r.number) { /* else the store has never had a pin */
 		if (k->surveyed != r.list.version || k->number != r.number || now_ns(&r) >= k->survey_ns)
 			reconcile(&r);
-		wait_ns = k->survey_ns ? wait_ns : BACKOFF_NS;
+		wait_ns = k->survey_ns || r.sites.awaited ? wait_ns : BACKOFF_NS;
 	}
 	for (const struct kv_snap *s = r.list.items; s < r.list.items + r.list.count; s++)
 		if (is_unwanted(&r, s))
 			move_to(&r, s, KV_SNAP_DROPPING, s->err, s->group);
-	kv__snaps_follow_schedule(c, &r.list, &r.head);
+	kv__snaps_follow_schedule(c, &r.list, &r.head, &r.sites);
+	show_sites(&r);
 	err = kv_snaps_watch(c, r.list.version, wait_ns, &version);
 	if (err && err != ERR_TIMEOUT)
 		(void)fiber_sleep(BACKOFF_NS);

@@ -1,13 +1,16 @@
 /* Snapshots that the store takes and expires: one in each hour, day, week or month of UTC. */
 #include <time.h>
 
-#include "kv/client/snap_internal.h"
+#include "kv/client/site_internal.h"
 
 #define HOUR_S	 3600u
 #define DAY_S	 (24u * HOUR_S)
 #define WEEK_S	 (7u * DAY_S)
 #define MONDAY_S (3u * DAY_S)	 /* so long before 1970 began */
 #define RETRY_NS (60 * NS_PER_S) /* after a failure, within the same period */
+
+static const enum kv_snap_kind kinds[] = {KV_SNAP_HOURLY, KV_SNAP_DAILY, KV_SNAP_WEEKLY,
+					  KV_SNAP_MONTHLY};
 
 struct series {
 	struct kv_client *c;
@@ -107,19 +110,21 @@ static enum kv_snap_state next_state(const struct series *s, const struct kv_sna
 	return x->state;
 }
 
-static void follow(struct series *s, const struct kv_snaps *l, const struct snap_head *head)
+static void follow(struct series *s, const struct kv_snaps *l, const struct snap_head *head,
+		   const struct kv_sites *sites)
 {
 	uint32_t newer = 0;
 	int err = 0;
 
-	if (is_due(s, *head))
+	if (is_due(s, *head) && !kv_site_is_standby(&sites->own))
 		err = kv__snap_edit(s->c, s->name, env_mono_ns(s->c->cfg.env) + SNAP_CALL_NS, ask, s);
 	for (uint32_t i = l->count; !err && i-- > 0;) {
 		struct kv_snap now = l->items[i];
 
 		if (now.kind != s->kind)
 			continue;
-		now.state = next_state(s, &now, to_keep(s, head), newer);
+		if (!kv__sites_need(sites, &now))
+			now.state = next_state(s, &now, to_keep(s, head), newer);
 		newer += now.state == KV_SNAP_READY;
 		if (now.state != l->items[i].state)
 			err = kv__snap_move(s->c, &l->items[i], &now);
@@ -127,14 +132,26 @@ static void follow(struct series *s, const struct kv_snaps *l, const struct snap
 }
 
 void kv__snaps_follow_schedule(struct kv_client *c, const struct kv_snaps *l,
-			       const struct snap_head *head)
+			       const struct snap_head *head, const struct kv_sites *sites)
 {
-	static const enum kv_snap_kind kinds[] = {KV_SNAP_HOURLY, KV_SNAP_DAILY, KV_SNAP_WEEKLY,
-						  KV_SNAP_MONTHLY};
 	struct series s;
 
 	for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
 		series_init(&s, c, kinds[i]);
-		follow(&s, l, head);
+		follow(&s, l, head, sites);
 	}
+}
+
+enum kv_snap_kind kv__snap_kind_of_step(struct kv_client *c, struct snap_head *head)
+{
+	struct series s;
+
+	for (size_t i = sizeof(kinds) / sizeof(kinds[0]); i-- > 0;) {
+		series_init(&s, c, kinds[i]);
+		if (!is_due(&s, *head))
+			continue;
+		*last_period(&s, head) = s.period;
+		return s.kind;
+	}
+	return KV_SNAP_STEP;
 }

@@ -7,6 +7,7 @@
 #include "base/u64.h"
 #include "kv/node/node_internal.h"
 #include "kv/session.h"
+#include "kv/site.h"
 #include "txn/machine/tsm_usage.h"
 
 #define SUM_NS	      NS_PER_S /* then a group counts as silent */
@@ -155,12 +156,26 @@ static void announce(struct kv_node *n, struct kv_volumes *all, int err)
 	buf_release(&b);
 }
 
+/* Half a step may exceed a quota, which would stop the mirror. */
+static int lift_quotas_of_standby(struct kv_client *c, struct kv_volumes *all)
+{
+	struct kv_site site;
+	struct msg m;
+	int err = kv_site_get(c, &site, &m);
+
+	for (uint32_t i = 0; !err && site.state != KV_SITE_SOURCE && i < VOLUME_IDS; i++)
+		all->of[i].quota = (struct volume_size){0};
+	return err;
+}
+
 static int sum_and_announce(struct kv_node *n, struct kv_client *c, uint64_t *version)
 {
 	struct kv_volumes *all = mem_must_alloc(sizeof(*all));
 	int err = kv_volumes_read(c, all);
 
 	*version = all->version;
+	if (!err && all->version)
+		err = lift_quotas_of_standby(c, all);
 	if (!err && (all->version || n->quotas.last)) { /* a rescue may have lost the catalog */
 		err = kv_volumes_sum_once(c, env_mono_ns(n->env) + SUM_NS, all);
 		if (leads_meta(n))

@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "kv/node/node_internal.h"
+#include "kv/site.h"
 
 static bool is_in_office(struct kv_node *n)
 {
@@ -18,6 +19,8 @@ static void log_change(const char *name, const struct kv_snap *s)
 		log_info("snapshot %s is deleted", name);
 	else if (s->state == KV_SNAP_READY)
 		log_info("snapshot %s is taken", name);
+	else if (s->state == KV_SNAP_DROPPING && s->err == ERR_NOSPACE)
+		log_warn("snapshot %s of a mirror must go: the store is short of space", name);
 	else if (s->state == KV_SNAP_BROKEN)
 		log_warn("snapshot %s is broken: group %u has lost its part", name, s->group);
 	else if (s->state == KV_SNAP_FAILED && s->err == ERR_WOULD_BLOCK)
@@ -26,14 +29,28 @@ static void log_change(const char *name, const struct kv_snap *s)
 		log_warn("snapshot %s has failed: group %u: %s", name, s->group, err_text(s->err));
 }
 
+static enum kv_snap_credential judge_credential(struct kv_snap_keeper *k, uint32_t pass)
+{
+	const struct kv_access *a = &container_of(k, struct kv_node, sessions.snapshots)->roster.access;
+	const struct kv_pass *p = kv_access_pass(a, pass);
+
+	if (kv_access_is_revoked(a, pass))
+		return KV_CREDENTIAL_REVOKED;
+	return p && p->mirror ? KV_CREDENTIAL_MIRROR : KV_CREDENTIAL_OTHER;
+}
+
 static void keep_main(struct kv_node *n, struct kv_client *c)
 {
 	uint32_t era = n->gate.era; /* its connections must not outlast a close */
+	struct kv_sites sites = {0};
 
+	n->sessions.snapshots.sites = &sites;
 	n->sessions.snapshots.changed = log_change;
+	n->sessions.snapshots.credential = judge_credential;
 	while (is_in_office(n) && era == n->gate.era)
 		kv_snaps_keep(c, &n->sessions.snapshots);
 	n->sessions.snapshots = (struct kv_snap_keeper){0};
+	kv_followers_release(&sites.followers);
 	kv__tend_soon(n);
 }
 

@@ -64,7 +64,7 @@ int cli_lacks_role(const struct cli_session *s, const char *needed)
 {
 	return cli_error(CLI_FAILED,
 			 "permission denied: this command needs the role %s, and you have the role "
-			 "%s: %s", needed, kv_role_name(s->role),
+			 "%s: %s", needed, kv_role_text(s->role, &s->keyring->trust.who.pass),
 			 s->keyring->trust.who.pass.number
 				 ? "ask an admin (`paxfs access grant`)" KEYRING_NO_ADMIN
 				 : "use sudo");

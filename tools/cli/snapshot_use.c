@@ -1,6 +1,7 @@
 #include "tools/cli/snapshot_use.h"
 
 #include "base/err.h"
+#include "kv/site.h"
 #include "observe/health/snapshot_advice.h"
 
 #define ADVICE_NS (2 * NS_PER_S) /* for each request */
@@ -34,6 +35,23 @@ int snapshot_open(struct cli_session *s, const char *name, struct snapshot_tree 
 	fs_backend_pinned(&backend, &out->pinned, loop_env(s->loop), loop_fibers(s->loop));
 	err = fs_open(&backend, &(struct fs_options){.observer = true}, &out->fs, &m);
 	return err ? snapshot_failure(s, msg_wrap(&m, err, "snapshot %s", name), &m) : CLI_OK;
+}
+
+bool snapshot_may_keep(const struct cli_session *s)
+{
+	return s->role >= KV_ROLE_ADMIN || s->keyring->trust.who.pass.mirror;
+}
+
+int snapshot_find_step(struct cli_session *s, struct kv_snap *out, struct msg *m)
+{
+	struct msg why;
+	int err = kv_site_find_latest(s->client, snapshot_may_keep(s), out, &why);
+
+	if (err == ERR_INVAL)
+		*out = (struct kv_snap){0};
+	else if (err)
+		*m = why;
+	return err == ERR_INVAL ? 0 : err;
 }
 
 void snapshot_advise(struct cli_session *s, struct msg *m)

@@ -19,4 +19,8 @@ int snapshot_open(struct cli_session *s, const char *name, struct snapshot_tree 
  * nothing if there are none, or the store does not say so within a few seconds. */
 void snapshot_advise(struct cli_session *s, struct msg *m);
 
+bool snapshot_may_keep(const struct cli_session *s); /* its role has snapshots of its own */
+/* A standby's latest step, kept for this command if its role may. The id is 0 in other stores. */
+int snapshot_find_step(struct cli_session *s, struct kv_snap *out, struct msg *m);
+
 #endif

@@ -392,7 +392,7 @@ bool keyring_explain(const struct keyring *k, struct msg *m)
 		msg_set(m, 0,
 			"your key has the role %s, which may not do this: ask an admin (`paxfs "
 			"access grant`)" KEYRING_NO_ADMIN,
-			kv_role_name(t->who.role));
+			kv_role_text(t->who.role, &t->who.pass));
 	else if (t->trouble == KV_TROUBLE_ROLE && t->who.role == KV_ROLE_USER)
 		msg_set(m, 0, "only root and the store's owner may do this: use sudo");
 	else if (t->trouble == KV_TROUBLE_ROLE)

@@ -152,7 +152,7 @@ static int on_claim(struct request *x)
 		return msg_set(&x->m, ERR_IDENTITY, "the token belongs to another cluster");
 	if ((pass->role == KV_ROLE_NODE) != (claim.as_node != 0))
 		return msg_set(&x->m, ERR_INVAL, "the token has the role %s: give it to `paxfs %s`",
-			       kv_role_name(pass->role),
+			       kv_role_text(pass->role, pass),
 			       claim.as_node ? "access use" : "node --token-file");
 	join = slice_of(x->body.p + size, x->body.len - size);
 	if (join.len > 0)

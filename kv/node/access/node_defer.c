@@ -85,7 +85,7 @@ bool kv__defer_delays(struct kv_node *n, const struct kv_caller *c, struct slice
 {
 	const struct node_conn *conn = kv__conn_of(n, c);
 
-	return n->sessions.watcher && !tsm_read_is_claims(part) &&
+	return n->sessions.watcher && !(conn && conn->identity.mirror) && !tsm_read_is_claims(part) &&
 	       tsm_part_show(part, note_asked, n) == ERR_BUSY && conn && !may_evict(conn);
 }
 

@@ -41,6 +41,10 @@ int kv__passes_date(struct kv_node *n, struct kv_access *next, uint32_t lifetime
 	for (uint32_t i = 0; i < next->pass_count; i++) {
 		struct kv_pass *p = &next->passes[i];
 
+		if (p->mirror && !kv__has(n, KV_FEATURE_MIRROR_ROLE))
+			return kv_feature_refuse(KV_FEATURE_MIRROR_ROLE, ERR_CONDITION, m);
+		if (p->mirror && next->adopted_count > KV_ADOPTED_MAX - 2 * KV_PASSES_MAX)
+			return msg_set(m, ERR_CONDITION, "the store was closed with too many mounts");
 		if (!lacks_date(n, p))
 			continue;
 		p->offered_s = now_s;
@@ -113,7 +117,7 @@ static void tell(const struct kv_node *n, const struct node_conn *asker, enum ev
 			 p->name);
 	else
 		log_info("access: %s " LOG_NAME " (credential %u, role %s, " LOG_NAME ")", done[e],
-			 p->name, p->number, kv_role_name(p->role), key);
+			 p->name, p->number, kv_role_text(p->role, p), key);
 }
 
 /* A node that was down learns several steps at once. A revoked pass may have left the list. */

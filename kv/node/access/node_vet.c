@@ -4,6 +4,7 @@
 #include "kv/node/node_internal.h"
 
 #define PACE_NS	 (500 * NS_PER_MS) /* a session takes two steps: its id, and its record */
+#define EDIT_NS	 (100 * NS_PER_MS) /* of the catalog; a step of a mirror takes about four */
 #define ROUND_NS (20 * NS_PER_MS)  /* between two questions of a connection */
 
 static struct node_conn *conn_of(struct kv_node *n, uint64_t id)
@@ -20,7 +21,7 @@ struct node_conn *kv__vetted_conn(struct kv_node *n, const struct kv_caller *c)
 	return n->roster.access.door == KV_DOOR_CLOSED || conn->identity.pass ? conn : NULL;
 }
 
-bool kv__vet_pace(struct kv_node *n, struct kv_identity who)
+static bool keeps_pace(struct kv_node *n, struct kv_identity who, uint64_t cost_ns)
 {
 	uint64_t now = env_mono_ns(n->env), *at = &n->sessions.pace_ns[who.pass % KV_PACES];
 
@@ -28,8 +29,13 @@ bool kv__vet_pace(struct kv_node *n, struct kv_identity who)
 		return true;
 	if (*at >= now + 2 * PACE_NS * KV_READER_SESSIONS_MAX)
 		return false;
-	*at = (*at > now ? *at : now) + PACE_NS;
+	*at = (*at > now ? *at : now) + cost_ns;
 	return true;
+}
+
+bool kv__vet_pace(struct kv_node *n, struct kv_identity who)
+{
+	return keeps_pace(n, who, PACE_NS);
 }
 
 /* ---- questions to meta ---- */
@@ -99,6 +105,8 @@ static int check_terms(struct kv_node *n, struct node_conn *conn, uint32_t group
 		return 0;
 	if (!kv_replica_serving(n->groups[group]->replica))
 		return ERR_NOT_LEADER;
+	if (w->kind == KV_WARRANT_PACED)
+		return keeps_pace(n, conn->identity, EDIT_NS) ? 0 : ERR_BUSY;
 	if (w->kind == KV_WARRANT_BEGINS && group != 0) /* that group would keep its mark */
 		return ERR_PROTO;
 	if (w->kind == KV_WARRANT_BEGINS && !kv__vet_pace(n, conn->identity))
@@ -145,6 +153,13 @@ static int check_claimant(const struct kv_node *n, struct kv_identity who, uint8
 	return claimant ? kv_id_check(&n->roster.access, claimant, who.pass) : 0;
 }
 
+/* A live read would make claims wanted, and could end a silent session. */
+static bool is_live_call(const struct kv_caller *c, const struct kv_group_request *q)
+{
+	return q->group != 0 && c->type != KV_ADMIN &&
+	       !(c->type == KV_READ && tsm_read_is_pinned(q->body));
+}
+
 bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_request *q)
 {
 	struct node_conn *conn = kv__vetted_conn(n, c);
@@ -154,6 +169,10 @@ bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_reque
 
 	if (!conn)
 		return true;
+	if (conn->identity.mirror && is_live_call(c, q)) {
+		kv__refuse(n, c, KV_REFUSED_ROLE);
+		return false;
+	}
 	if (!find_command(n, conn->identity, c, &command)) {
 		err = check_claimant(n, conn->identity, c->type, command);
 		if (err == ERR_ACCESS)

@@ -3,6 +3,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "kv/layout.h"
+#include "kv/site.h"
 #include "kv/volumes.h"
 #include "txn/machine/tsm.h"
 
@@ -135,6 +136,16 @@ static int check_admin(const struct hearing *h)
 	return h->who.role >= KV_ROLE_ADMIN ? 0 : ERR_ACCESS;
 }
 
+static int check_catalog(struct hearing *h, const struct txn_mini *m)
+{
+	if (!h->who.mirror)
+		return check_admin(h);
+	if (h->q.client || h->q.lock_only || h->q.lock || !kv_mirror_may_write(m, h->who.pass))
+		return ERR_ACCESS;
+	h->warrant.kind = KV_WARRANT_PACED;
+	return 0;
+}
+
 static int check_meta(void *ctx, const struct txn_mini *m)
 {
 	struct hearing *h = ctx;
@@ -145,7 +156,7 @@ static int check_meta(void *ctx, const struct txn_mini *m)
 		return check_record(h, m);
 	if (claims(h, m, KV_KEY_VOLUMES))
 		return check_admin(h);
-	return claims(h, m, KV_KEY_SNAPSHOTS) ? check_admin(h) : check_plain(h);
+	return claims(h, m, KV_KEY_SNAPSHOTS) ? check_catalog(h, m) : check_plain(h);
 }
 
 static int check_request(struct hearing *h)
@@ -154,6 +165,8 @@ static int check_request(struct hearing *h)
 	int err = q->client ? check_owner(h, q->client) : 0;
 
 	if (!err && q->client == 0 && q->sequence >= KV_NODE_SEQUENCES)
+		err = ERR_ACCESS;
+	if (!err && h->who.mirror && (q->part_count != 1 || q->last_group != 0))
 		err = ERR_ACCESS;
 	if (err)
 		return err;
@@ -178,6 +191,8 @@ static int check_command(struct hearing *h)
 	case TSM_CLOSE:
 		return check_may_end(h, h->q.client);
 	case TSM_PIN:
+		if (h->who.mirror) /* it asks for the level, which its role proves */
+			return 0;
 		return h->q.sequence < KV_NODE_SEQUENCES ? check_admin(h) : ERR_ACCESS;
 	case TSM_FLOOR:
 	case TSM_MOVE:

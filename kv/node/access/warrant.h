@@ -13,6 +13,7 @@ enum kv_warrant_kind {
 	/* only for readers */
 	KV_WARRANT_BEGINS,   /* it makes a session's record */
 	KV_WARRANT_IF_ALIVE, /* it leaves a reply, and only a burial is sure to remove that */
+	KV_WARRANT_PACED,    /* a mirror changes the catalog */
 	KV_WARRANT_LEAVES,   /* not for the log: the node buries the session instead */
 	KV_WARRANT_IGNORE,   /* not for the log: the node replies with `status` */
 };

@@ -54,7 +54,7 @@ static json_t *show_pass(const struct access_args *a, const struct kv_pass *p)
 {
 	bool reader = p->role == KV_ROLE_READER;
 	json_t *o = json_pack("{s:i, s:s, s:s, s:b, s:s, s:o}", "number", (int)p->number, "name",
-			      p->name, "role", kv_role_name(reader ? KV_ROLE_MOUNT : p->role),
+			      p->name, "role", kv_role_text(reader ? KV_ROLE_MOUNT : p->role, p),
 			      "read_only", reader || p->export.read_only, "state", states[p->state],
 			      "key", passes_key_json(&p->key));
 	time_t date = p->expires_s ? p->expires_s : p->offered_s;
@@ -72,7 +72,7 @@ static json_t *show_pass(const struct access_args *a, const struct kv_pass *p)
 		net_public_format(&p->key, key);
 	if (!a->options.json)
 		table_row(stdout, &table,
-			  CELLS(p->name, kv_role_name(p->role), states[p->state], key));
+			  CELLS(p->name, kv_role_text(p->role, p), states[p->state], key));
 	if (p->role == KV_ROLE_USER)
 		show_export(a, &p->export, o);
 	return o;
@@ -207,7 +207,8 @@ static int grant_token(struct access_args *a, struct kv_access_request *q)
 			cli_error(0, "on the other machine, run `paxfs %s TOKEN`",
 				  a->pass.role == KV_ROLE_NODE
 					  ? "join < TOKEN`, or `paxfs node --data DIR --token-file"
-					  : "access use <");
+				  : a->pass.mirror ? "mirror follow < TOKEN`, or `paxfs access use <"
+						   : "access use <");
 	}
 	net_secret_free(secret);
 	return rc;
@@ -218,6 +219,9 @@ static int grant(struct access_args *a)
 	struct kv_access_request q = {.op = KV_ACCESS_GRANT, .lifetime_s = (uint32_t)a->lifetime_s};
 	int rc = access_need_closed(a);
 
+	if (rc == CLI_OK && a->pass.mirror && !census_has(a->census, KV_FEATURE_SITES))
+		rc = cli_error(CLI_FAILED, "the role mirror needs level %u: see `paxfs upgrade`",
+			       KV_LEVEL_SITES);
 	if (rc == CLI_OK && q.lifetime_s && !census_has(a->census, KV_FEATURE_EXPIRY))
 		rc = cli_error(CLI_FAILED, "--expires needs level %u: see `paxfs upgrade`",
 			       KV_LEVEL_EXPIRY);
@@ -234,7 +238,7 @@ static const char *wrong_grant(const struct access_args *a)
 	enum kv_role role = a->pass.role;
 
 	if (role == KV_ROLE_NONE)
-		return "the role must be admin, mount, user or node";
+		return "the role must be admin, mount, user, mirror or node";
 	if (ways > 1)
 		return "give only one of --key, --keys and --make-key";
 	if (ways && a->lifetime_s)
@@ -247,7 +251,7 @@ static const char *wrong_grant(const struct access_args *a)
 		return "a name has 1 to 63 ASCII characters, no space and no '-' in front";
 	if (role != KV_ROLE_USER && (a->has_ids || !x->root_squash || x->prefix[0]))
 		return "only the role user takes --uid, --gid, --groups, --no-root-squash and --prefix";
-	if (role > KV_ROLE_MOUNT && x->read_only)
+	if ((role > KV_ROLE_MOUNT || a->pass.mirror) && x->read_only)
 		return "only the roles mount and user take --read-only";
 	if (a->has_ids && (x->uid == KV_NO_UID || x->gid == KV_NO_UID))
 		return "give both --uid and --gid";
@@ -262,6 +266,9 @@ int access_grant(struct access_args *a)
 	for (enum kv_role role = KV_ROLE_USER; role <= KV_ROLE_NODE; role++)
 		if (parse_is(a->words[0], kv_role_name(role)))
 			p->role = role;
+	p->mirror = parse_is(a->words[0], "mirror");
+	if (p->mirror)
+		p->role = KV_ROLE_READER;
 	wrong = wrong_grant(a);
 	if (wrong)
 		return cli_usage("access", "%s", wrong);
@@ -346,7 +353,7 @@ static void name_unused_tokens(struct access_args *a)
 		if (json_array_size(names) == 0)
 			cli_error(0, "a revoked admin may know these unused tokens; `paxfs access "
 				     "revoke NAME` ends one:");
-		fprintf(stderr, "  %s (role %s)\n", p->name, kv_role_name(p->role));
+		fprintf(stderr, "  %s (role %s)\n", p->name, kv_role_text(p->role, p));
 		json_array_append_new(names, json_string(p->name));
 	}
 	json_object_set_new(a->result, "unused_tokens", names);

@@ -53,7 +53,8 @@ static void explain_second_credential(struct cli_session *s, struct msg *m)
 		"your key has the credential \"%s\" (role %s), and can have only one. The token is "
 		"still unused: use it as another user or on another machine, or give it a second key "
 		"here with `%sPAXFS_KEY_DIR=~/.config/paxfs-2 paxfs access use < TOKEN`",
-		who->pass.name, kv_role_name(who->role), s->keyring->named ? "PAXFS_KEY_FILE= " : "");
+		who->pass.name, kv_role_text(who->role, &who->pass),
+		s->keyring->named ? "PAXFS_KEY_FILE= " : "");
 	if (who->role < KV_ROLE_ADMIN)
 		msg_add(m,
 			". To change your role, ask an admin to run `paxfs access revoke "
@@ -106,9 +107,9 @@ static int use(struct cli_session *s, void *ctx)
 	}
 	net_public_format(&s->keyring->trust.cluster, key);
 	access_say(u->args, "you are %s, with the role %s\n  cluster    %s\n  endpoints  %s\n",
-		   who->pass.name, kv_role_name(who->role), key, s->endpoints);
+		   who->pass.name, kv_role_text(who->role, &who->pass), key, s->endpoints);
 	json_put_text(u->args->result, "name", who->pass.name);
-	json_put_text(u->args->result, "role", kv_role_name(who->role));
+	json_put_text(u->args->result, "role", kv_role_text(who->role, &who->pass));
 	json_put_text(u->args->result, "cluster_key", key);
 	json_put_text(u->args->result, "endpoints", s->endpoints);
 	return CLI_OK;

@@ -145,7 +145,7 @@ static void show_plan(const struct rotating *x)
 		const struct kv_pass *p = &r->access.passes[i];
 
 		if (p->state != KV_PASS_REVOKED)
-			fprintf(x->out, "  %s (%s%s): %s\n", p->name, kv_role_name(p->role),
+			fprintf(x->out, "  %s (%s%s): %s\n", p->name, kv_role_text(p->role, p),
 				p->state == KV_PASS_OFFERED ? ", unused token" : "",
 				x->run.revoked[i] ? "REVOKED" : "stays");
 		if (x->run.revoked[i])

@@ -11,7 +11,7 @@
 static const char help[] =
 	"usage: paxfs snapshot [ls]\n"
 	"       paxfs snapshot create NAME\n"
-	"       paxfs snapshot rm [--with-older] NAME...\n"
+	"       paxfs snapshot rm [--with-older] [--force] NAME...\n"
 	"       paxfs snapshot publish NAME [--revoke]\n"
 	"       paxfs snapshot schedule [--hourly N] [--daily N] [--weekly N]\n"
 	"                               [--monthly N] [--publish | --no-publish]\n"
@@ -155,6 +155,8 @@ int cmd_snapshot(int argc, char **argv)
 	struct snapshot_args a = {.memory = MEMORY_DEFAULT, .root = FS_ROOT_INO};
 	const struct cli_option options[] = {
 		{"--with-older", "with `rm`: delete all older snapshots, too", .set = &a.with_older,
+		 .verbs = "rm"},
+		{"--force", "with `rm`: also delete snapshots that a mirror needs", .set = &a.force,
 		 .verbs = "rm"},
 		{"--revoke", "with `publish`: make the snapshot private again", .set = &a.revoke,
 		 .verbs = "publish"},

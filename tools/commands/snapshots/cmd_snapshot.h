@@ -7,7 +7,7 @@
 
 struct snapshot_args {
 	struct cli_client_options o;
-	bool with_older, revoke, no_publish, dry_run, yes, sets_schedule;
+	bool with_older, force, revoke, no_publish, dry_run, yes, sets_schedule;
 	struct kv_snap_schedule schedule; /* a count of UINT32_MAX was not given */
 	uint64_t memory;
 	const char *path, *to; /* as typed; may be NULL */

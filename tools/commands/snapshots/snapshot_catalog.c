@@ -20,7 +20,8 @@ static const char *const states[] = {[KV_SNAP_PENDING] = "pending",
 static const char *const kinds[] = {
 	[KV_SNAP_MANUAL] = "manual",   [KV_SNAP_HOURLY] = "hourly",
 	[KV_SNAP_DAILY] = "daily",     [KV_SNAP_WEEKLY] = "weekly",
-	[KV_SNAP_MONTHLY] = "monthly", [KV_SNAP_TEMPORARY] = "temporary"};
+	[KV_SNAP_MONTHLY] = "monthly", [KV_SNAP_TEMPORARY] = "temporary",
+	[KV_SNAP_BASE] = "mirror",     [KV_SNAP_STEP] = "step"};
 
 static const char *time_text(char out[TIME_SIZE], uint64_t ns)
 {
@@ -203,9 +204,9 @@ int snapshot_create(struct cli_session *s, void *ctx)
 	return CLI_OK;
 }
 
-static int drop(struct cli_session *s, const char *name, json_t *deleted, struct msg *m)
+static int drop(struct cli_session *s, const char *name, bool force, json_t *deleted, struct msg *m)
 {
-	int err = kv_snap_drop(s->client, name, m);
+	int err = force ? kv_snap_drop_forced(s->client, name, m) : kv_snap_drop(s->client, name, m);
 
 	if (!err)
 		json_array_append_new(deleted, json_string(name));
@@ -213,7 +214,8 @@ static int drop(struct cli_session *s, const char *name, json_t *deleted, struct
 }
 
 /* The oldest first. It deletes none if no snapshot has @name, or if that one is not taken yet. */
-static int drop_older(struct cli_session *s, const char *name, json_t *deleted, struct msg *m)
+static int drop_older(struct cli_session *s, const char *name, bool force, json_t *deleted,
+		      struct msg *m)
 {
 	struct kv_snaps all;
 	uint32_t older = 0;
@@ -225,8 +227,18 @@ static int drop_older(struct cli_session *s, const char *name, json_t *deleted, 
 		if (all.items[i].id && strcmp(all.items[i].name, name) == 0)
 			older = i;
 	for (uint32_t i = 0; i < older && !err; i++) {
-		err = drop(s, all.items[i].name, deleted, m);
-		err = err == ERR_NOT_FOUND ? 0 : err; /* it has expired meanwhile */
+		const char *old = all.items[i].name;
+
+		if (!force && slice_has_prefix(slice_str(old), slice_str("diverged-")))
+			err = msg_set(m, ERR_PERM,
+				      "snapshot \"%s\" stays: it has changes that the other site lacks",
+				      old);
+		else
+			err = drop(s, old, force, deleted, m);
+		if (err == ERR_PERM)
+			cli_error(0, "%s", m->text);
+		if (err == ERR_PERM || err == ERR_NOT_FOUND) /* or it has expired meanwhile */
+			err = 0;
 	}
 	kv_snaps_release(&all);
 	return err;
@@ -238,12 +250,12 @@ int snapshot_rm(struct cli_session *s, void *ctx)
 	json_t *deleted = json_array();
 	int rc = CLI_OK, err = 0;
 
-	for (int i = 0; i < a->word_count && (!err || err == ERR_NOT_FOUND); i++) {
+	for (int i = 0; i < a->word_count && (!err || err == ERR_NOT_FOUND || err == ERR_PERM); i++) {
 		struct msg m = {""};
 
-		err = a->with_older ? drop_older(s, a->words[i], deleted, &m) : 0;
+		err = a->with_older ? drop_older(s, a->words[i], a->force, deleted, &m) : 0;
 		if (!err)
-			err = drop(s, a->words[i], deleted, &m);
+			err = drop(s, a->words[i], a->force, deleted, &m);
 		if (err)
 			rc = snapshot_failure(s, err, &m);
 	}

@@ -9,8 +9,8 @@
 #define ADOPTED 41u
 #define STRAY	42u
 
-static const struct kv_identity admin = {KV_ROLE_ADMIN, 1}, mount = {KV_ROLE_MOUNT, 2},
-				reader = {KV_ROLE_READER, 3};
+static const struct kv_identity admin = {KV_ROLE_ADMIN, .pass = 1}, mount = {KV_ROLE_MOUNT, .pass = 2},
+				reader = {KV_ROLE_READER, .pass = 3};
 static const struct txn_field stamp = {.width = 8};
 static struct kv_adopted adopted = {ADOPTED, 2};
 static const struct kv_access store = {.adopted = &adopted, .adopted_count = 1};
@@ -130,7 +130,7 @@ static void only_the_owner_uses_an_id(void)
 	CHECK_OK(send_as(mount, ADOPTED));
 	CHECK_INT_EQ(send_as(admin, ADOPTED), ERR_ACCESS);
 	CHECK_INT_EQ(send_as(mount, STRAY), ERR_SESSION);
-	CHECK_OK(send_as((struct kv_identity){KV_ROLE_ADMIN, 0}, STRAY));
+	CHECK_OK(send_as((struct kv_identity){KV_ROLE_ADMIN, .pass = 0}, STRAY));
 }
 
 static void only_the_owner_cancels(void)

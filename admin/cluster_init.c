@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "kv/kv.h"
 #include "kv/roster/steer.h"
+#include "kv/site.h"
 #include "kv/wire.h"
 
 struct identity {
@@ -199,6 +200,26 @@ static int tell_all(struct init_run *r)
 	return err;
 }
 
+static int finish(struct init_run *r, const char *endpoints);
+
+/* ERR_LEVEL comes only from a store without a file system, which has no reason to go back. */
+static int make_standby(struct init_run *r, struct kv_client *c, const char *endpoints)
+{
+	int err = kv_site_make_standby(c, r->msg);
+
+	if (err != ERR_LEVEL)
+		return err;
+	r->formatted = true;
+	err = finish(r, endpoints);
+	if (err)
+		return err;
+	do
+		err = kv_site_make_standby(c, r->msg);
+	while (err == ERR_LEVEL && env_mono_ns(r->env) < r->deadline_ns &&
+	       fiber_sleep(20 * NS_PER_MS) == 0);
+	return err;
+}
+
 /* A read in each group tells that it serves; then the root directory. */
 static int wait_and_format(struct init_run *r, const char *endpoints)
 {
@@ -225,12 +246,16 @@ static int wait_and_format(struct init_run *r, const char *endpoints)
 		txn_result_init(&res);
 		txn_get(&m, s->from_len ? slice_of(s->from, s->from_len) : slice_of("", 1));
 		err = txn_exec(kv_client_executor(c), &m, &res);
+		if (err == ERR_READ_ONLY) /* from a standby */
+			err = 0;
 		if (err)
 			msg_set(r->msg, err, "group %u: %s", s->group, err_text(err));
 		txn_result_release(&res);
 		txn_mini_release(&m);
 	}
-	if (!err) {
+	if (!err && r->options->standby) {
+		err = make_standby(r, c, endpoints);
+	} else if (!err) {
 		fs_backend_kv(&b, c, r->env, r->admin->fibers);
 		err = fs_format(&b, &r->options->owner);
 		r->formatted = err == 0;

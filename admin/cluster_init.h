@@ -13,6 +13,7 @@ struct cluster_init_options {
 	uint64_t timeout_ns;
 	struct fs_cred owner; /* of a new store's top directory */
 	bool closed;	      /* it needs level 2, also after an interrupted run */
+	bool standby;	      /* it gets no file system */
 };
 
 struct cluster_init_result {

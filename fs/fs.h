@@ -143,10 +143,16 @@ struct fs_options {
 int fs_format(const struct fs_backend *b, const struct fs_cred *owner);
 
 /* From a fiber: checks the format version, and raises an older one unless read-only. ERR_NOT_READY
- * when not formatted, ERR_UNSUPPORTED of a later version. */
+ * when not formatted, ERR_UNSUPPORTED of a later version, ERR_READ_ONLY from a standby. */
 int fs_open(const struct fs_backend *b, const struct fs_options *o, struct fs **out, struct msg *m);
 /* A snapshot of @live, as a frozen observer, without a request. @b: of fs_backend_pinned. */
 struct fs *fs_open_snapshot(const struct fs *live, const struct fs_backend *b);
+/* For a standby, whose live tree nobody may read: an observer, without a request. */
+struct fs *fs_open_treeless(const struct fs_backend *b, const struct fs_options *o);
+/* Each of its snapshots has a hash key of its own. Errors as of fs_open. */
+#define FS_HASH_KEY_SIZE 16u
+int fs_read_hash_key(const struct fs_backend *b, uint8_t key[FS_HASH_KEY_SIZE]);
+void fs_set_hash_key(struct fs *fs, const uint8_t key[FS_HASH_KEY_SIZE]); /* before its first use */
 /* Finishes the reaping of what this mount holds; from a fiber. Takes NULL. */
 void fs_close(struct fs *fs);
 

@@ -102,7 +102,7 @@ int fs_format(const struct fs_backend *b, const struct fs_cred *owner)
 	bool exists;
 	int err = is_formatted(&fs, &exists); /* a full store writes nothing, and need not */
 
-	if (!err && exists)
+	if (exists || err == ERR_READ_ONLY) /* a standby gets its file system from its source */
 		return ERR_EXISTS;
 	if (!err)
 		err = make_counters(&fs);
@@ -161,6 +161,10 @@ static int read_system(struct fs *fs, uint32_t *version, struct msg *m)
 	fs__op_end(&op);
 	if (err == ERR_NOT_FOUND)
 		return msg_set(m, ERR_NOT_READY, "the store holds no file system yet");
+	if (err == ERR_READ_ONLY)
+		return msg_set(m, err,
+			       "the store is a standby: mount it to read its steps, or see `paxfs "
+			       "mirror`");
 	if (err)
 		return msg_set(m, err, "reading the file system's record: %s", err_text(err));
 	if (sys.version < FS_FORMAT_OLDEST || sys.version > FS_FORMAT_VERSION)
@@ -257,6 +261,29 @@ struct fs *fs_open_snapshot(const struct fs *live, const struct fs_backend *b)
 	fs->hash_mask = live->hash_mask;
 	memcpy(fs->hash_key, live->hash_key, sizeof(live->hash_key));
 	return fs;
+}
+
+struct fs *fs_open_treeless(const struct fs_backend *b, const struct fs_options *o)
+{
+	CHECK(o->observer);
+	return fs__new(b, o);
+}
+
+int fs_read_hash_key(const struct fs_backend *b, uint8_t key[FS_HASH_KEY_SIZE])
+{
+	struct fs fs = {.b = *b};
+	uint32_t version;
+	struct msg m;
+	int err = read_system(&fs, &version, &m);
+
+	if (!err)
+		memcpy(key, fs.hash_key, sizeof(fs.hash_key));
+	return err;
+}
+
+void fs_set_hash_key(struct fs *fs, const uint8_t key[FS_HASH_KEY_SIZE])
+{
+	memcpy(fs->hash_key, key, sizeof(fs->hash_key));
 }
 
 static void wake_sleepers(struct fs *fs, bool all)

@@ -62,6 +62,28 @@ static int check_level(struct mount *mt)
 	return err ? msg_set(mt->msg, err, "cannot read the store's level: %s", err_text(err)) : 0;
 }
 
+/* A successor keeps the kind of its mount, whatever the store has become. */
+static int open_fs(struct mount *mt, struct fs_options *o, bool session)
+{
+	const struct handover_head *head = mt->state->head;
+	int err = 0;
+
+	if (!(head->observer & HANDOVER_TREELESS)) {
+		if (o->cache_fsync && session)
+			err = check_level(mt);
+		if (!err)
+			err = fs_open(&mt->backend, o, &mt->fs, mt->msg);
+		if (err != ERR_READ_ONLY || head->phase != HANDOVER_NEW)
+			return err;
+	}
+	mt->msg->text[0] = '\0';
+	mt->views->snapshots.treeless = o->observer = true;
+	o->cache_fsync = false;
+	mt->fs = fs_open_treeless(&mt->backend, o);
+	fs_set_hash_key(mt->fs, kv_client_layout(mt->client)->cluster); /* for its fingerprint */
+	return 0;
+}
+
 int mount__connect(struct mount *mt, bool session)
 {
 	char host[64] = "?";
@@ -123,9 +145,7 @@ int mount__connect(struct mount *mt, bool session)
 	o.observer = mt->cfg->options->observer || mt->cfg->options->snapshot;
 	o.cache_fsync = mount_options_claims(mt->cfg->options) && !o.observer;
 	fs_backend_kv(&mt->backend, mt->client, loop_env(mt->loop), loop_fibers(mt->loop));
-	err = o.cache_fsync && session ? check_level(mt) : 0;
-	if (!err)
-		err = fs_open(&mt->backend, &o, &mt->fs, mt->msg);
+	err = open_fs(mt, &o, session);
 	if (!err)
 		fs_pins_enable(mt->fs, mount__pinned);
 	return err;
@@ -139,7 +159,7 @@ int mount__connect_first(struct mount *mt)
 		err = mount__root_begin(mt);
 	if (err)
 		return err;
-	if (!mt->cfg->options->snapshot)
+	if (!mt->cfg->options->snapshot && !mount__root_lists_steps(mt))
 		err = mount__views_start(mt);
 	if (err)
 		return msg_set(mt->msg, err, "cannot read the root directory: %s", err_text(err));

@@ -64,6 +64,16 @@ static int find_top(struct mount *mt, struct fs *fs)
 	return 0;
 }
 
+static int begin_steps(struct mount *mt)
+{
+	if (mt->cfg->options->subdir)
+		return msg_set(mt->msg, ERR_READ_ONLY,
+			       "the store is a standby: option subdir needs option snapshot there");
+	mt->top = mt->calls->busy.root = FS_ROOT_INO;
+	mt->views->generation = (uint32_t)fs_fingerprint(mt->fs, mt->top);
+	return 0;
+}
+
 int mount__root_begin(struct mount *mt)
 {
 	struct mount_view_use use = {0};
@@ -71,7 +81,7 @@ int mount__root_begin(struct mount *mt)
 	int err;
 
 	if (!mt->cfg->options->snapshot)
-		return find_top(mt, mt->fs);
+		return mount__root_lists_steps(mt) ? begin_steps(mt) : find_top(mt, mt->fs);
 	err = mount__snapshot_mount(mt, mt->cfg->options->snapshot);
 	if (err)
 		return err;

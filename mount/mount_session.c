@@ -179,14 +179,14 @@ static char *escape_commas(const char *s)
 	return out;
 }
 
-static char *libfuse_options(const struct mount_config *cfg)
+static char *libfuse_options(const struct mount_config *cfg, bool is_standby)
 {
 	const struct mount_options *o = cfg->options;
 	char *name = escape_commas(o->fsname ? o->fsname : cfg->endpoints), *out;
 
 	out = mem_must_printf(
 		"fsname=%s,subtype=paxfs%s%s%s%s%s%s%s%s%s%s%s", name,
-		o->subdir ? MOUNT_TYPE_SUBDIR : "", o->read_only ? ",ro" : ",rw",
+		o->subdir ? MOUNT_TYPE_SUBDIR : "", o->read_only || is_standby ? ",ro" : ",rw",
 		o->allow_other ? ",allow_other" : "",
 		o->default_permissions ? ",default_permissions" : "", o->suid ? ",suid" : ",nosuid",
 		o->dev ? ",dev" : ",nodev", o->exec ? "" : ",noexec", o->noatime ? ",noatime" : "",
@@ -217,7 +217,7 @@ static int cannot_serve(struct mount *mt, int err)
 
 static int new_session(struct mount *mt)
 {
-	char *options = libfuse_options(mt->cfg);
+	char *options = libfuse_options(mt->cfg, mt->views->snapshots.treeless);
 	char *argv[] = {(char *)(uintptr_t) "paxfs", (char *)(uintptr_t) "-o", options, NULL};
 	struct fuse_args args = FUSE_ARGS_INIT(3, argv);
 	int err = 0;

@@ -58,6 +58,9 @@ static int read_reap(struct ck *c, const struct ck_suspect *s, struct left *l)
 		goto out_op;
 	l->version = fs__op_value(&op, 0)->version;
 	l->wrong = in_use(s, there, &rec, owned, &owner);
+	l->alive = c->fs->o.frozen; /* the sessions of a step are those of another store */
+	if (l->alive)
+		goto out_op;
 	fs__op_reset(&op);
 	session_key(&k, l->g.session);
 	txn_get(&op.m, fs__key_slice(&k));

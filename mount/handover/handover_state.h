@@ -71,6 +71,8 @@ struct handover_chunk {
 	struct fs_grant grants[HANDOVER_CHUNK_GRANTS];
 };
 
+#define HANDOVER_TREELESS 2u /* in `observer`: the mount of a standby. 0.5.0 refuses it */
+
 struct handover_head {
 	char magic[8];
 	uint32_t version;

@@ -224,6 +224,8 @@ static int find_root(struct mount *mt)
 	const char *snapshot = mt->cfg->options->snapshot;
 	int err;
 
+	if (mount__root_lists_steps(mt))
+		return 0;
 	if (!snapshot) {
 		err = fs_getattr(mt->fs, mt->top, &mt->root.last);
 		return err ? msg_set(mt->msg, err, "cannot read the root: %s", err_text(err)) : 0;

@@ -31,6 +31,8 @@ void mount__share_identity(struct mount *mt)
 	head->fingerprint = fs_fingerprint(mt->fs, mt->top);
 	head->snapshot = mounted ? mounted->pinned.id : 0;
 	head->observer = mt->cfg->options->observer;
+	if (mt->views->snapshots.treeless)
+		head->observer |= HANDOVER_TREELESS;
 	memcpy(head->control_dir, mt->views->name, sizeof(head->control_dir));
 	head->saved_version = MOUNT_SAVED_VERSION;
 	mount__init_share(mt);
@@ -44,7 +46,7 @@ static int check_identity(struct mount *mt)
 	if (head->fingerprint != fs_fingerprint(mt->fs, head->top))
 		return msg_set(mt->msg, ERR_IDENTITY, "the store at %s is not the mounted one",
 			       mt->cfg->endpoints);
-	if (head->observer != mt->cfg->options->observer)
+	if ((head->observer & ~HANDOVER_TREELESS) != mt->cfg->options->observer)
 		return msg_set(mt->msg, ERR_ACCESS,
 			       "the key has another role than at the start: unmount, and mount again");
 	return 0;

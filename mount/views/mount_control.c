@@ -40,18 +40,23 @@ void mount__reply_errno(const struct mount_request *r, int errnum)
 
 /* ---- names and attributes ---- */
 
-/* Nobody binds anything onto the stub of a view without a holder, so that stub is a symlink. */
-static bool is_link(struct mount *mt, uint64_t node)
+/* NULL: @node is no symlink. Nobody binds anything onto the stub of a view without a holder, so that
+ * stub is one. */
+static const char *target_of(struct mount *mt, uint64_t node)
 {
 	const struct mount_view *v = mount__view_find(mt, node - NODE_STUBS);
+	const struct mount_snapshot *s = mount__snapshot_latest(mt, node);
 
-	return v && !v->holder;
+	if (s)
+		return s->name;
+	return v && !v->holder ? STUB_TARGET : NULL;
 }
 
-/* False: it is the directory of a view that has ended. */
+/* False: it is the directory of a view that has ended, or leads to a dropped step. */
 static bool attr_of(struct mount *mt, uint64_t node, struct fuse_attr *a)
 {
 	const struct mount_view *v = mount__view_find(mt, node - NODE_CONTROL);
+	const char *target = target_of(mt, node);
 
 	*a = (struct fuse_attr){.ino = CONTROL_INO_BASE + (node - NODE_CONTROL),
 				.mode = node == NODE_CHANNEL ? S_IFREG | 0666
@@ -64,18 +69,24 @@ static bool attr_of(struct mount *mt, uint64_t node, struct fuse_attr *a)
 	a->atime = a->mtime = a->ctime = (uint64_t)mt->views->started_s;
 	if (node == NODE_CHANNEL && mt->cfg->options->exported) /* the server may open it as root */
 		a->mode = S_IFREG | 0600;
-	if (is_link(mt, node)) {
+	if (target) {
 		a->mode = S_IFLNK | 0777;
-		a->size = strlen(STUB_TARGET);
+		a->size = strlen(target);
 	}
-	return v || node <= NODE_SNAPSHOTS || node >= NODE_STUBS;
+	if (node < NODE_LATEST)
+		return v || node <= NODE_SNAPSHOTS || node >= NODE_STUBS;
+	a->ino = CONTROL_INO_BASE; /* such a mount has no control directory */
+	return target != NULL;
 }
 
 /* 0: there is none. */
 static uint64_t child_of(struct mount *mt, uint64_t parent, const char *name)
 {
 	const struct mount_view *v = parent == NODE_VIEWS ? mount__view_named(mt, name) : NULL;
+	const struct mount_snapshot *latest = mount__snapshot_latest(mt, 0);
 
+	if (parent == NODE_SNAPSHOTS && latest && strcmp(name, SNAPSHOT_LATEST) == 0)
+		return NODE_LATEST + latest->view.id;
 	if (strcmp(name, ".") == 0)
 		return parent;
 	if (strcmp(name, "..") == 0 && parent < NODE_STUBS) /* the router has NODE_CONTROL's */
@@ -94,6 +105,7 @@ static uint64_t child_of(struct mount *mt, uint64_t parent, const char *name)
 static void lookup(const struct mount_request *r)
 {
 	struct fuse_entry_out e = {.entry_valid = VIEW_CACHE_S, .attr_valid = VIEW_CACHE_S};
+	bool found;
 
 	if (!r->view)
 		e.nodeid = child_of(r->mount, head_of(r)->nodeid, body_of(r));
@@ -101,9 +113,21 @@ static void lookup(const struct mount_request *r)
 		e.nodeid = NODE_STUBS + r->view->id;
 	else
 		e.nodeid = r->view->snapshot ? NODE_SNAPSHOTS : NODE_OF_VIEW(r->view->id);
+	found = e.nodeid && attr_of(r->mount, e.nodeid, &e.attr);
+	if (e.nodeid == NODE_SNAPSHOTS)
+		e.nodeid = mount__snapshots_node(r->mount);
+	if (e.nodeid >= NODE_LATEST)
+		e.entry_valid = 0;
 	e.generation = mount__generation(r->mount, e.nodeid);
-	(void)send_reply(r, e.nodeid && attr_of(r->mount, e.nodeid, &e.attr) ? 0 : ENOENT, &e,
-			 sizeof(e));
+	(void)send_reply(r, found ? 0 : ENOENT, &e, sizeof(e));
+}
+
+static void read_link(const struct mount_request *r)
+{
+	uint64_t node = head_of(r)->nodeid;
+	const char *target = node < NODE_LATEST ? STUB_TARGET : target_of(r->mount, node);
+
+	(void)send_reply(r, target ? 0 : ESTALE, target, target ? strlen(target) : 0);
 }
 
 static void getattr(const struct mount_request *r)
@@ -130,6 +154,10 @@ static void add_entry(struct control_listing *l, uint64_t position, const char *
 				.type = node == NODE_CHANNEL ? DT_REG : DT_DIR};
 	size_t end = l->out.len + FUSE_DIRENT_SIZE(&d);
 
+	if (node == NODE_LATEST) {
+		d.ino = CONTROL_INO_BASE;
+		d.type = DT_LNK;
+	}
 	l->full |= end > l->in->size;
 	if (position <= l->in->offset || l->full)
 		return;
@@ -155,6 +183,8 @@ static void list(const struct mount_request *r)
 		add_entry(&l, 5, CONTROL_SNAPSHOTS, NODE_SNAPSHOTS);
 	} else if (node == NODE_SNAPSHOTS) {
 		add_entry(&l, 2, "..", NODE_CONTROL);
+		if (mount__snapshot_latest(r->mount, 0))
+			add_entry(&l, LATEST_POSITION, SNAPSHOT_LATEST, NODE_LATEST);
 		for (s = r->mount->views->snapshots.named; s; s = s->hh.next)
 			if (!s->hidden)
 				add_entry(&l, s->view.id, s->name, mount__snapshot_ino(s, top));
@@ -288,7 +318,7 @@ void mount__control_serve(struct mount_request *r)
 	case FUSE_INTERRUPT: break; /* has no answer */
 	case FUSE_LOOKUP: lookup(r); break;
 	case FUSE_GETATTR: getattr(r); break;
-	case FUSE_READLINK: (void)send_reply(r, 0, STUB_TARGET, strlen(STUB_TARGET)); break;
+	case FUSE_READLINK: read_link(r); break;
 	case FUSE_OPENDIR: (void)send_reply(r, 0, &no_handle, sizeof(no_handle)); break;
 	case FUSE_READDIR: list(r); break;
 	case FUSE_OPEN: open_channel(r); break;

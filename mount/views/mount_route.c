@@ -142,6 +142,8 @@ static bool looks_up(const struct parts *p, const char *name)
 /* The root and the live tree have no other node ids than those that this mount gives them. */
 static bool shows(const struct mount *mt, const struct mount_view *view, fs_ino ino)
 {
+	if (mount__root_lists_steps(mt))
+		return view || ino >= NODE_LATEST;
 	if (!mt->cfg->options->snapshot)
 		return view || ino != mt->top;
 	return view && view->snapshot == mt->views->snapshots.mounted &&
@@ -187,7 +189,7 @@ static enum mount_route route_snapshots(struct mount_request *r, const struct pa
 	struct fuse_in_header *h = p->head;
 	const struct fuse_read_in *in = (const void *)(h + 1);
 
-	if (h->opcode == FUSE_LOOKUP || (h->opcode == FUSE_READDIR && in->offset <= 2))
+	if (h->opcode == FUSE_LOOKUP || (h->opcode == FUSE_READDIR && in->offset <= LATEST_POSITION))
 		*errnum = refresh_snapshots(r->mount, p->name);
 	else if (h->opcode == FUSE_READDIR && in->offset < mount__snapshots_first_position(r->mount))
 		*errnum = EIO;
@@ -273,6 +275,8 @@ enum mount_route mount__route(struct mount_request *r, int *errnum)
 		       : h->nodeid >= NODE_CONTROL ? ROUTE_CONTROL
 						   : ROUTE_OPS;
 	}
+	if (h->nodeid == mount__snapshots_node(mt))
+		h->nodeid = NODE_SNAPSHOTS;
 	if (h->nodeid == NODE_SNAPSHOTS)
 		return route_snapshots(r, &p, errnum);
 	if (h->nodeid >= NODE_CONTROL)

@@ -34,7 +34,12 @@ static struct mount_snapshot *find(struct mount_snapshots *all, const char *name
 	return s;
 }
 
-static struct mount_snapshot *add(struct mount *mt, const struct kv_snap *k)
+struct step_key {
+	uint8_t bytes[FS_HASH_KEY_SIZE];
+};
+
+static struct mount_snapshot *add(struct mount *mt, const struct kv_snap *k,
+				  const struct step_key *key)
 {
 	struct mount_snapshots *all = &mt->views->snapshots;
 	struct mount_snapshot *s = mem_must_alloc(sizeof(*s));
@@ -42,6 +47,7 @@ static struct mount_snapshot *add(struct mount *mt, const struct kv_snap *k)
 	s->view = (struct mount_view){.mount = mt, .id = ++all->last_position, .snapshot = s};
 	snprintf(s->name, sizeof(s->name), "%s", k->name);
 	kv_pinned_init(&s->pinned, mt->client, k->id);
+	memcpy(s->hash_key, key->bytes, sizeof(s->hash_key));
 	mount__slot_take(&s->view);
 	HASH_ADD_STR(all->named, name, s);
 	return s;
@@ -61,12 +67,13 @@ static void drop(struct mount_snapshots *all, struct mount_snapshot *s)
 }
 
 /* Drops first, so that names are free. */
-static void mirror(struct mount *mt, const struct kv_snaps *list)
+static void mirror(struct mount *mt, const struct kv_snaps *list, const struct step_key *keys)
 {
 	struct mount_snapshots *all = &mt->views->snapshots;
 	struct mount_snapshot *s, *next;
 
 	all->version = list->version;
+	all->latest_id = all->treeless ? list->latest_id : 0;
 	for (const struct kv_snap *k = list->items; k != list->items + list->count; k++) {
 		s = find(all, k->name);
 		if (s && k->state == KV_SNAP_READY && s->pinned.id == k->id)
@@ -81,7 +88,7 @@ static void mirror(struct mount *mt, const struct kv_snaps *list)
 		if (k->state != KV_SNAP_READY)
 			continue;
 		s = find(all, k->name);
-		s = s ? s : add(mt, k);
+		s = s ? s : add(mt, k, &keys[k - list->items]);
 		if (s->pinned.id == k->id) /* else another one has the same second as its name */
 			s->published = k->published;
 	}
@@ -102,26 +109,58 @@ static void prepare_export(struct kv_snaps *list)
 	}
 }
 
+/* Fills @keys for the new ones. A temporary snapshot is no finished step. Recent steps stand for the
+ * live tree, so only the permissions of their files count. */
+static int prepare_steps(struct mount *mt, struct kv_snaps *list, struct step_key *keys)
+{
+	for (struct kv_snap *k = list->items; k != list->items + list->count; k++) {
+		const struct mount_snapshot *s = find(&mt->views->snapshots, k->name);
+		struct kv_pinned pinned;
+		struct fs_backend b;
+		int err;
+
+		k->published |= k->kind == KV_SNAP_STEP || k->id == list->latest_id;
+		if (k->kind == KV_SNAP_TEMPORARY || strcmp(k->name, SNAPSHOT_LATEST) == 0)
+			k->state = KV_SNAP_PENDING;
+		if (k->state != KV_SNAP_READY || (s && s->pinned.id == k->id))
+			continue;
+		kv_pinned_init(&pinned, mt->client, k->id);
+		fs_backend_pinned(&b, &pinned, loop_env(mt->loop), loop_fibers(mt->loop));
+		err = fs_read_hash_key(&b, keys[k - list->items].bytes);
+		if (err == ERR_STALE || err == ERR_NOT_READY) /* dropped; or without a file system */
+			k->state = KV_SNAP_PENDING;
+		else if (err)
+			return err;
+	}
+	return 0;
+}
+
 /* If another fiber has mirrored a different list meanwhile, nobody knows which one is newer. */
 static int read_catalog(struct mount *mt)
 {
 	const struct mount_snapshots *all = &mt->views->snapshots;
 	struct kv_snaps list;
 	struct msg m;
+	int err = 0;
 
-	for (bool done = false; !done; kv_snaps_release(&list)) {
+	for (bool done = false; !done && !err; kv_snaps_release(&list)) {
 		uint64_t was = all->version;
-		int err = kv_snaps_list(mt->client, &list, &m);
+		struct step_key *keys;
 
+		err = kv_snaps_list(mt->client, &list, &m);
 		if (err)
 			return err;
-		if (mt->cfg->options->exported)
+		keys = mem_must_alloc((list.count + 1) * sizeof(*keys));
+		if (all->treeless)
+			err = prepare_steps(mt, &list, keys);
+		else if (mt->cfg->options->exported)
 			prepare_export(&list);
-		if (all->version == was)
-			mirror(mt, &list);
+		if (!err && all->version == was)
+			mirror(mt, &list, keys);
+		mem_free(keys);
 		done = all->version == list.version;
 	}
-	return 0;
+	return err;
 }
 
 /* Never from a request: the kernel holds the directory's lock for it, and the notice needs that. */
@@ -131,7 +170,7 @@ static void free_dropped(struct mount_snapshots *all)
 
 	while ((v = TAILQ_FIRST(&all->dropped)) != NULL) {
 		mount__view_await_uses(v);
-		mount__view_invalidate(v, NODE_SNAPSHOTS,
+		mount__view_invalidate(v, mount__snapshots_node(v->mount),
 				       find(all, v->snapshot->name) ? NULL : v->snapshot->name);
 		fs_close(v->fs);
 		TAILQ_REMOVE(&all->dropped, v, link); /* only now may an upgrade save */
@@ -244,6 +283,26 @@ struct mount_view *mount__snapshot_named(struct mount *mt, const char *name)
 	return s && !s->hidden ? &s->view : NULL;
 }
 
+bool mount__root_lists_steps(const struct mount *mt)
+{
+	return mt->views->snapshots.treeless && !mt->cfg->options->snapshot;
+}
+
+uint64_t mount__snapshots_node(const struct mount *mt)
+{
+	return mount__root_lists_steps(mt) ? FUSE_ROOT_ID : NODE_SNAPSHOTS;
+}
+
+const struct mount_snapshot *mount__snapshot_latest(const struct mount *mt, uint64_t node)
+{
+	const struct mount_snapshots *all = &mt->views->snapshots;
+	const struct mount_snapshot *s = all->treeless ? all->named : NULL;
+
+	while (s && (node ? NODE_LATEST + s->view.id != node : s->pinned.id != all->latest_id))
+		s = s->hh.next;
+	return s;
+}
+
 /* ---- requests ---- */
 
 uint64_t mount__snapshot_ino(const struct mount_snapshot *s, fs_ino ino)
@@ -294,6 +353,8 @@ void mount__snapshot_use(struct mount_snapshot *s)
 
 		fs_backend_pinned(&b, &s->pinned, loop_env(mt->loop), loop_fibers(mt->loop));
 		s->view.fs = fs_open_snapshot(mt->fs, &b);
+		if (all->treeless)
+			fs_set_hash_key(s->view.fs, s->hash_key);
 		all->open_count++;
 	}
 	TAILQ_INSERT_TAIL(&all->open, &s->view, link);
@@ -324,7 +385,7 @@ void mount__snapshots_trim(struct mount *mt)
 void mount__snapshots_init(struct mount_snapshots *all)
 {
 	all->version = NO_VERSION;
-	all->last_position = 2; /* of ".." */
+	all->last_position = LATEST_POSITION;
 	TAILQ_INIT(&all->open);
 	TAILQ_INIT(&all->dropped);
 }
@@ -368,6 +429,8 @@ static void carry_snapshot(struct carrier *c, struct mount_snapshots *all, struc
 	carry_bool(c, &s->secluded);
 	if (carry_max(c, all->mounted == s, 1))
 		all->mounted = s;
+	for (size_t i = 0; all->treeless && i < sizeof(s->hash_key); i++)
+		s->hash_key[i] = (uint8_t)carry_max(c, s->hash_key[i], UINT8_MAX);
 	mount__nodes_carry(c, &s->view);
 }
 
@@ -379,6 +442,8 @@ void mount__snapshots_carry(struct carrier *c)
 
 	carry_u64(c, &all->version);
 	carry_u64(c, &all->last_position);
+	if (all->treeless) /* no released program takes such a mount over */
+		carry_u64(c, &all->latest_id);
 	for (s = all->named; s; s = s->hh.next)
 		carry_snapshot(c, all, s);
 	while (HASH_COUNT(all->named) < count && !c->in.err) {

@@ -26,6 +26,8 @@
 #define NODE_OF_VIEW(id) (NODE_CONTROL + (id))
 /* Plus a view's id: the empty directory that has the control directory's name in the view's root. */
 #define NODE_STUBS	 (NODE_CONTROL + (1ull << 40))
+/* Plus a snapshot's position: the symlink SNAPSHOT_LATEST, while it leads to that snapshot. */
+#define NODE_LATEST	 (NODE_CONTROL + (1ull << 50))
 #define NODE_ABOVE_ROOT	 0u /* what LOOKUP gets as the parent of a view's root */
 
 #define VIEW_ID_MIN	   100000u
@@ -38,6 +40,8 @@
 #define SNAPSHOT_INO_BASE (2 * (FS_COUNTER_MASK + 1)) /* above live files and the control directory */
 #define SNAPSHOT_INO_BITS 41
 #define SNAPSHOT_SLOTS	  3840u
+#define SNAPSHOT_LATEST	  "latest"
+#define LATEST_POSITION	  3u /* in the listing; snapshots follow */
 
 /* An inode of a view that the kernel knows. */
 struct mount_node {
@@ -86,6 +90,7 @@ struct mount_snapshot {
 	struct mount_view view; /* `id` is its position in listings; `fs` is NULL unless it is open */
 	char name[KV_SNAP_NAME_MAX + 1];
 	struct kv_pinned pinned;
+	uint8_t hash_key[FS_HASH_KEY_SIZE]; /* in a treeless mount */
 	bool published;
 	bool probed, hidden; /* with -o subdir */
 	bool secluded; /* that directory lay below one that not all could enter, and has moved since */
@@ -101,6 +106,8 @@ struct mount_snapshots {
 	uint32_t open_count;
 	uint64_t version, last_position; /* of the catalog that `named` mirrors */
 	struct fiber_group watcher;	 /* one fiber, or none */
+	bool treeless;			 /* the store was a standby when it was mounted */
+	uint64_t latest_id;		 /* then: of its last step; or 0 */
 };
 
 struct mount_views {
@@ -187,6 +194,10 @@ int mount__snapshots_refresh(struct mount *mt); /* asks the store whether the ca
 int mount__snapshots_watch(struct mount *mt);	/* from now on, if it has read the catalog */
 /* Finds out whether the snapshot @name, or with NULL each one, has the directory of -o subdir. */
 int mount__snapshots_probe(struct mount *mt, const char *name);
+bool mount__root_lists_steps(const struct mount *mt); /* it stands for NODE_SNAPSHOTS */
+uint64_t mount__snapshots_node(const struct mount *mt); /* the kernel's id of that directory */
+/* The target of the symlink @node; of the present one if @node is 0. NULL: there is none. */
+const struct mount_snapshot *mount__snapshot_latest(const struct mount *mt, uint64_t node);
 struct mount_view *mount__snapshot_named(struct mount *mt, const char *name); /* or NULL */
 /* @h has an inode number of the snapshot. */
 bool mount__snapshot_admits(const struct mount_snapshot *s, const struct fuse_in_header *h);

@@ -10,7 +10,7 @@ struct local_args {
 	const char *mount_options; /* NULL: those of the last run; "": none */
 	const char *default_mount; /* of a new store without @mount, or NULL */
 	bool mount_optional;	   /* a machine that allows no mount gets the store without one */
-	bool json, force;
+	bool json, force, standby;
 };
 
 /* Each prints and returns an exit code. */
@@ -25,7 +25,7 @@ struct local_run {
 	char *old_mount, *old_options; /* of the last run, or NULL; owned */
 	char *refused_mount;	       /* where the machine allowed no mount, or NULL; owned */
 	struct msg refusal;	       /* why */
-	bool mounted, interrupted;
+	bool mounted, interrupted, standby;
 	uint32_t started[LOCAL_NODES_MAX + 1], started_count; /* ids; 0: the mount */
 };
 void local_run_release(struct local_run *u);

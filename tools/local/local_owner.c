@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/site.h"
 #include "tools/cli/caller.h"
 #include "tools/local/local.h"
 
@@ -11,7 +12,11 @@ static int run_hint(struct cli_session *cs, void *ctx)
 	const struct local_store *s = ctx;
 	char *command, *data;
 	struct fs_attr a;
+	struct kv_site site;
 
+	if (kv_site_get(cs->client, &site, &(struct msg){""}) != 0 || site.state != KV_SITE_SOURCE ||
+	    cli_open_fs(cs) != CLI_OK)
+		return CLI_OK;
 	if (fs_getattr(cs->fs, FS_ROOT_INO, &a) != 0 || a.uid != 0 || (a.mode & 0002))
 		return CLI_OK;
 	command = caller_command();
@@ -33,7 +38,7 @@ void local_hint_owner(const struct local_store *s)
 		return;
 	endpoints = local_store_endpoints(s);
 	o = local_store_options(s, endpoints);
-	(void)cli_run(&o, CLI_FS, run_hint, (void *)(uintptr_t)s);
+	(void)cli_run(&o, CLI_CLIENT, run_hint, (void *)(uintptr_t)s);
 	mem_free(endpoints);
 }
 

@@ -138,7 +138,7 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 	char *groups = mem_must_printf("%u", s->groups);
 	char *owner = mem_must_printf("%u:%u", c.uid, c.gid), *members = local_store_members(s);
 	char *token = local_store_token_path(s, n->id), *master = mem_must_printf("%u", s->owner);
-	const char *argv[22] = {
+	const char *argv[23] = {
 		"paxfs",  "node", "--id",     id,
 		"--data", dir,	  "--listen", n->address[0] ? n->address : "127.0.0.1:0"};
 	bool useful = n->address[0] && (n->id != local_store_mounter(s) || u->mounted);
@@ -162,6 +162,8 @@ static int start_node(struct local_run *u, struct local_node *n, struct msg *m)
 		argv[argc++] = groups;
 		argv[argc++] = "--owner";
 		argv[argc++] = owner;
+		if (u->standby)
+			argv[argc++] = "--standby";
 	}
 	if (n->id == local_store_mounter(s)) {
 		argv[argc++] = "--mount";
@@ -264,6 +266,7 @@ static int run_init(struct cli_session *cs, void *ctx)
 	struct cluster_init_options o = {.groups = u->store.groups,
 					 .replicas = u->store.node_count >= 3 ? 3 : 1,
 					 .timeout_ns = START_NS,
+					 .standby = u->standby,
 					 .owner = caller_cred()};
 	struct cluster_init_result res;
 	struct msg m = {""};
@@ -285,7 +288,7 @@ static int initialise(struct local_run *u)
 	char *endpoints;
 	int rc;
 
-	if (u->store.node_count == 1 && !u->store.changed)
+	if (u->store.node_count == 1 && !u->store.changed && !u->standby)
 		return CLI_OK;
 	endpoints = local_store_is_marked(&u->store) ? local_store_members(&u->store)
 						     : local_store_endpoints(&u->store);
@@ -471,6 +474,9 @@ void local_tell_up(const struct local_run *u, const struct local_args *a)
 		       data);
 	if (s->nodes[0].metrics_port)
 		printf("  console    http://" LOCAL_METRICS "/\n", s->nodes[0].metrics_port);
+	if (a->standby)
+		printf("  follow     %s%s mirror follow --once --endpoints %s --from SOURCE\n", sudo,
+		       command, endpoints);
 	printf("  look       %s status --endpoints %s\n", command, endpoints);
 	printf("  stop       %s%s local down --data %s\n", sudo, command, data);
 	if (shape.level < KV_LEVEL)
@@ -490,7 +496,7 @@ void local_tell_up(const struct local_run *u, const struct local_args *a)
 
 static int up_locked(const char *data, const struct local_args *a)
 {
-	struct local_run u = {0};
+	struct local_run u = {.standby = a->standby};
 	struct msg m = {""};
 	int err = local_prepare(&u, data, a, &m), rc = cli_exit_code(err);
 

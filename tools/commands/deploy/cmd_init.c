@@ -148,6 +148,8 @@ int cmd_init(int argc, char **argv)
 		 "there are fewer than three nodes)",
 		 .u32 = &a.replicas, .rule = {.min = 1, .max = GROUP_REPLICAS_MAX},
 		 .offers = "1 3 5"},
+		{"--standby", "make a standby without files, for `paxfs mirror follow`",
+		 .set = &a.options.standby},
 		{"--owner UID:GID", "owner of the file system's top directory (default: you)",
 		 .take = caller_take_owner, .to = &a.options.owner},
 		{"-e, --endpoints A,B,C", "addresses of all first nodes; more may join later",

@@ -15,7 +15,7 @@
 
 static const char help[] =
 	"usage: paxfs local up     [--nodes N] [--groups G] [--data DIR] [--mount MNT]\n"
-	"                          [--mount-options O] [--try-mount]\n"
+	"                          [--mount-options O] [--try-mount] [--standby]\n"
 	"       paxfs local down   [--data DIR] [--force]\n"
 	"       paxfs local grow   [--data DIR] [--nodes N]\n"
 	"       paxfs local status [--data DIR] [-o json]\n"
@@ -161,6 +161,8 @@ int cmd_local(int argc, char **argv)
 		 "without /dev/fuse or the right to mount, start the store\n"
 		 "without a mount instead of failing",
 		 .set = &a.mount_optional},
+		{"--standby", "make a standby without files, for `paxfs mirror follow`",
+		 .set = &a.standby},
 		{"-f, --force", "with `down`: neither ask nor wait", .set = &a.force},
 		{CLI_OUTPUT("with `status`: ", &a.json)},
 		{0}};
@@ -178,6 +180,8 @@ int cmd_local(int argc, char **argv)
 		return cli_usage("local", "--force works only with `down`");
 	if (a.mount_options && !parse_is(word, "up"))
 		return cli_usage("local", "--mount-options works only with `up`");
+	if (a.standby && !parse_is(word, "up"))
+		return cli_usage("local", "--standby works only with `up`");
 	if (a.mount_optional && !parse_is(word, "up"))
 		return cli_usage("local", "--try-mount works only with `up`");
 	if (parse_is(word, "up"))

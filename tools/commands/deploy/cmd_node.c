@@ -58,6 +58,7 @@ struct node_args {
 	int ready_fd;
 	uint64_t slow_ns;
 	uint32_t bootstrap_groups;
+	bool standby;
 	struct fs_cred owner; /* of what bootstrap makes */
 	const char *mountpoint, *mount_options;
 	bool verbose;
@@ -234,6 +235,7 @@ static void bootstrap_main(void *arg)
 	struct cluster_init_options o = {.groups = r->args.bootstrap_groups,
 					 .replicas = 1,
 					 .owner = r->args.owner,
+					 .standby = r->args.standby,
 					 .timeout_ns = 30 * NS_PER_S};
 	struct cluster_init_result res;
 	struct msg m = {""};
@@ -498,6 +500,7 @@ static const struct cli_option options[] = {
 	 .fd = &parsed.ready_fd, .rule = {.max = 65535}},
 	{"--bootstrap N", "make a new node a cluster of one, with N data groups",
 	 .u32 = &parsed.bootstrap_groups, .rule = {.min = 1, .max = GROUPS_MAX - 1}},
+	{"--standby", "with --bootstrap: make a standby without files", .set = &parsed.standby},
 	{"--owner UID:GID",
 	 "with --bootstrap: owner of the top directory (default:\n"
 	 "you)",
@@ -615,6 +618,8 @@ int cmd_node(int argc, char **argv)
 	rc = parse(argc, argv, &r.args);
 	if (rc)
 		return rc - 1;
+	if (r.args.standby && !r.args.bootstrap_groups)
+		return cli_usage("node", "--standby works only with --bootstrap");
 	logger_heed_hangup();
 	recorder_keep_log();
 	rc = r.args.token_file ? read_token(&r.args) : CLI_OK;

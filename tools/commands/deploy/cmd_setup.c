@@ -21,6 +21,7 @@
 #include "base/child.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/site.h"
 #include "kv/node/block_dir.h"
 #include "net/net.h"
 #include "tools/ask/interrupt.h"
@@ -35,7 +36,7 @@
 #define LOOK_MS 50
 
 static const char help_setup[] =
-	"usage: paxfs setup [--data DIR] [--blocks DIR] [--listen ADDRESS]\n\n"
+	"usage: paxfs setup [--data DIR] [--blocks DIR] [--listen ADDRESS] [--standby]\n\n"
 	"Starts the first node of a closed store as a service, and makes root its admin.\n"
 	"Prints tokens for two more nodes and a mount. A second run completes an\n"
 	"interrupted one, and replaces the tokens that are still unused.\n\n";
@@ -60,6 +61,7 @@ struct setup {
 	uid_t uid;
 	gid_t gid;
 	struct taken_dir data_dir, blocks_dir;
+	bool standby;
 	bool node_failed; /* in its first run, and by itself */
 };
 
@@ -395,17 +397,18 @@ static bool await_node(const struct setup *s, pid_t pid, int ready)
 
 static int create(struct cli_session *session, void *ctx)
 {
+	const struct setup *s = ctx;
 	uint64_t timeout_ns = session->options->timeout_ns;
 	struct cluster_create c = {
 		.endpoints = session->endpoints,
 		.options = {.groups = CLUSTER_GROUPS_DEFAULT,
 			    .replicas = 1, /* grows to three with the nodes */
+			    .standby = s->standby,
 			    .timeout_ns = timeout_ns ? timeout_ns : 3600 * NS_PER_S}};
 	struct cli_admin admin;
 	struct msg m = {""};
 	int err = cluster_create(cli_admin_of(&admin, session), &c, &m);
 
-	(void)ctx;
 	cluster_create_release(&c);
 	if (err)
 		return cli_failure(session, err, &m);
@@ -443,7 +446,7 @@ static int first_run(struct setup *s)
 		bool runs = await_node(s, pid, ready);
 
 		if (runs && !s->token_file)
-			rc = cli_run(&s->access.options, CLI_NO_CLIENT, create, NULL);
+			rc = cli_run(&s->access.options, CLI_NO_CLIENT, create, s);
 		s->node_failed = child_stop(pid, SIGTERM) == CLI_FAILED;
 		rc = runs ? rc : tell_log(s, log);
 	}
@@ -583,6 +586,21 @@ static int offer_all(struct access_args *a)
 
 /* ---- the commands ---- */
 
+/* A second run does not create the store, which may be no standby. */
+static int confirm_standby(struct cli_session *session, void *ctx)
+{
+	struct msg m = {""};
+	int err = kv_site_make_standby(session->client, &m);
+
+	(void)ctx;
+	if (err)
+		return cli_failure(session, err, &m);
+	fputs("the store is a standby: run `paxfs access grant mirror NAME` on its source, and give "
+	      "that token to `paxfs mirror follow` here\n",
+	      stderr);
+	return CLI_OK;
+}
+
 static int run(struct setup *s)
 {
 	int rc = service_check("paxfs-node@.service");
@@ -603,6 +621,8 @@ static int run(struct setup *s)
 	s->access.options.endpoints = s->node.address;
 	if (rc == CLI_OK)
 		rc = install(s);
+	if (rc == CLI_OK && s->standby)
+		rc = cli_run(&s->access.options, CLI_ADMIN, confirm_standby, NULL);
 	if (rc != CLI_OK)
 		return rc;
 	json_put_text(s->access.result, "unit", s->node.unit);
@@ -637,6 +657,8 @@ int cmd_setup(int argc, char **argv)
 		 "HOST or HOST:PORT (default: this machine's address,\n"
 		 "port " ADDRESS_DEFAULT_PORT "; `join --data` takes the next free one)",
 		 .text = &s.listen},
+		{"--standby", "make a standby without files, for `paxfs mirror follow`",
+		 .set = &s.standby, .commands = "setup"},
 		{"--label KEY=VALUE", "copies avoid nodes with the same label, like rack=a",
 		 .take = node_service_take_label, .to = &s.label},
 		{CLI_TIMEOUT("give up after this time (default 30s; 0: never)", &o->timeout_ns),

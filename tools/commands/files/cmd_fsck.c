@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "tools/cli/snapshot_use.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/interrupt.h"
 #include "tools/ask/map_check.h"
@@ -195,17 +196,41 @@ static int tell_error(struct cli_session *s, struct fsck_args *a, int err, const
 	return cli_error(CLI_FAILED, "fsck: %s", m->text[0] ? m->text : err_text(err));
 }
 
+/* A standby counts the volumes of its live tree, which may be ahead of @step. */
+static int check_step(struct cli_session *s, const struct kv_snap *step, struct fs_fsck_options o,
+		      struct fs_fsck_result *r, struct msg *m)
+{
+	struct kv_pinned pinned;
+	struct fs_backend b;
+	struct fs *fs = NULL;
+	int err;
+
+	if (o.repair)
+		return msg_set(m, ERR_READ_ONLY, "the store is a standby: repair its source instead");
+	cli_error(0, "the store is a standby: checking its step %s", step->name);
+	o.volumes = false;
+	kv_pinned_init(&pinned, s->client, step->id);
+	fs_backend_pinned(&b, &pinned, loop_env(s->loop), loop_fibers(s->loop));
+	err = fs_open(&b, &(struct fs_options){.observer = true, .frozen = true}, &fs, m);
+	if (!err)
+		err = fs_fsck(fs, &o, r, m);
+	fs_close(fs);
+	return err;
+}
+
 static int check_files(struct cli_session *s, struct fsck_args *a, struct fs_fsck_result *r)
 {
 	struct fs_fsck_options o = {
 		.repair = a->repair, .volumes = true, .foreign = foreign, .memory = a->memory,
 		.problem = problem, .progress = progress, .ctx = a};
 	struct msg m = {""};
-	int rc = cli_open_fs(s), err;
+	struct kv_snap step;
+	int err = snapshot_find_step(s, &step, &m), rc = err || step.id ? CLI_OK : cli_open_fs(s);
 
 	if (rc != CLI_OK)
 		return rc;
-	err = fs_fsck(s->fs, &o, r, &m);
+	if (!err)
+		err = step.id ? check_step(s, &step, o, r, &m) : fs_fsck(s->fs, &o, r, &m);
 	if (a->shown)
 		fputc('\n', stderr);
 	return err ? tell_error(s, a, err, &m) : CLI_OK;

@@ -36,6 +36,7 @@ add() { # add PATTERN...: test binaries, below tests/ and without _test.c
 choose_binaries() {
 	case $folder in
 	admin | libpaxfs) ;;
+	admin/mirror) add scenario/admin_mirror ;;
 	consensus) add '@(unit/consensus|paper|scenario)/consensus_*' ;;
 	@(fs|txn|wal)?(/*)) add "scenario/${folder%%/*}_*" "unit/${folder%%/*}/*" ;;
 	kv) add 'unit/kv/*' 'unit/kv/@(client|node|replica)/*' ;;
@@ -70,6 +71,7 @@ choose_stores() {
 	tools/backup | tools/commands/snapshots) system=(backup snapshots) ;;
 	tools/keys | tools/commands/access) system=(closed rotate) ;;
 	tools/commands/cluster) system=(cli machines scrub) ;;
+	tools/commands/mirror) system=(follow) ;;
 	tools/commands/monitor) system=(cli health) ;;
 	tools/commands/mounts) system=(anchor umount subdir) ;;
 	tools*) system=(cli promise) ;;

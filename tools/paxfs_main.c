@@ -24,6 +24,7 @@ static const struct cli_command commands[] = {
 	{"snapshot", cmd_snapshot, "take, list, compare or restore snapshots"},
 	{"backup", cmd_backup, "write all files to an archive, or check one"},
 	{"restore", cmd_restore, "make the files of a backup in an empty directory"},
+	{"mirror", cmd_mirror, "keep a second site up to date, and switch to it"},
 	{.summary = "Keys and values"},
 	{"get", cmd_get, "print the value of a key"},
 	{"put", cmd_put, "store a value under a key"},

@@ -48,7 +48,7 @@ int mirror_abandon(struct mirror *mi, struct msg *m); /* for the writer: stores 
  * source, and takes no snapshot. ERR_STALE: there is no such snapshot. */
 int mirror_undo(struct mirror *mi, struct msg *m);
 
-/* May the connected standby follow `source`? ERR_INVAL if not. It changes nothing. */
+/* May the connected standby follow `source`? ERR_INVAL if not. */
 int mirror_check_source(struct mirror *mi, struct msg *m);
 /* For the writer: tells the source of this standby, unless a step under way has done so. */
 int mirror_register(struct mirror *mi, struct msg *m);
@@ -58,6 +58,8 @@ int mirror_step(struct mirror *mi, struct msg *m);
 int mirror_repair(struct mirror *mi, struct msg *m); /* a new step that trusts no common snapshot */
 void mirror_fail(struct mirror *mi, const struct msg *why); /* records it if it can, and closes */
 
+/* ERR_STALE: @source lacks the snapshot of @step. */
+int mirror_find_step(struct kv_client *source, struct kv_site_step step, struct msg *m);
 uint32_t mirror_percent(struct slice cursor); /* of all places */
 
 /* ---- verifying; it changes neither store, and a follower may run beside it ---- */

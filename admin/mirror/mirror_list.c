@@ -1,23 +1,27 @@
 #include "admin/mirror/mirror_list.h"
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/err.h"
 #include "base/fiber_group.h"
 #include "base/mem.h"
+#include "base/u64.h"
 
 #define LISTERS	     16u
 #define HELD_BYTES   (32u << 10)  /* a lister with so much waits for the reader */
-#define AHEAD_EFFORT (128u << 10) /* of a page that the reader does not need yet */
+#define AHEAD_BYTES (128u << 10) /* of a page that the reader does not need yet */
 #define PAGE_BYTES   (1u << 20)	  /* of the others: the reader has one, and one is under way */
+#define RANGE_PAGES  8u		  /* of digests: a range with more is too wide */
 
-_Static_assert((HELD_BYTES + AHEAD_EFFORT) * LISTERS + 2 * PAGE_BYTES <= MIRROR_LIST_BYTES_MAX,
+_Static_assert((HELD_BYTES + AHEAD_BYTES) * LISTERS + 2 * PAGE_BYTES <= MIRROR_LIST_BYTES_MAX,
 	       "a cut wastes all pages that were read ahead");
 
-struct lister { /* a fiber that lists one shard of the wanted state */
+struct lister { /* a fiber that lists at most one shard of the wanted state */
 	struct mirror_list *list;
 	struct kv_pager pager;
 	struct mirror_page page; /* the reader has not taken it yet */
 	bool has_page, has_ended;
+	uint32_t width, digests;
 };
 
 struct mirror_list {
@@ -26,6 +30,7 @@ struct mirror_list {
 	struct lister listers[LISTERS]; /* a ring, in the order of keys */
 	uint32_t finished, started;
 	struct buf unassigned; /* where the next lister begins */
+	uint32_t width;	       /* of its range, in places */
 	bool all_started;
 	struct mirror_page page; /* the reader's */
 	struct fiber_group fibers;
@@ -45,6 +50,11 @@ int mirror_blame(struct msg *m, int err, const char *site)
 	if (err == ERR_TIMEOUT || err == ERR_UNREACHABLE)
 		return msg_set(m, err, "the %s does not answer: see `paxfs health` there", site);
 	return err ? msg_set(m, err, "the %s: %s", site, err_text(err)) : 0;
+}
+
+uint32_t mirror_place(struct slice key)
+{
+	return (key.len > 0 ? key.p[0] * 256u : 0) + (key.len > 1 ? key.p[1] : 0u);
 }
 
 /* The first error stops all listers. */
@@ -120,7 +130,7 @@ static void list_changes(struct lister *s)
 {
 	struct mirror_list *l = s->list;
 
-	s->pager.effort = s == &l->listers[l->finished % LISTERS] ? 0 : AHEAD_EFFORT;
+	s->pager.page_bytes = s == &l->listers[l->finished % LISTERS] ? PAGE_BYTES : AHEAD_BYTES;
 	if (note(l, kv_changes_next(&s->pager, l->have.id, l->want.id), &l->want) != 0)
 		return;
 	for (uint32_t i = 0; i < s->pager.count; i++)
@@ -193,6 +203,7 @@ static void list_differences(struct lister *s)
 	struct mirror_list *l = s->list;
 	struct buf from = BUF_INIT;
 
+	s->digests++;
 	set_key(&from, buf_slice(&s->pager.cursor));
 	if (note(l, kv_digest_next(&s->pager, l->want.id, l->salt), &l->want) == 0)
 		compare_range(s, buf_slice(&from), buf_slice(&s->pager.cursor));
@@ -200,6 +211,16 @@ static void list_differences(struct lister *s)
 }
 
 /* ---- listers ---- */
+
+/* Only the first lister's progress outlasts a cut, and listers of equal data never wait. So ranges
+ * are narrow where they have much to compare. */
+static void adapt_width(struct mirror_list *l, const struct lister *ended)
+{
+	if (ended->digests <= 1)
+		l->width = (uint32_t)u64_min(2ull * l->width, TXN_PLACES);
+	else if (ended->digests > RANGE_PAGES)
+		l->width = (uint32_t)u64_max(u64_min(l->width, ended->width / 2), 1);
+}
 
 static void lister_main(void *arg)
 {
@@ -216,6 +237,7 @@ static void lister_main(void *arg)
 	}
 	set_key(&s->page.cursor, buf_slice(&s->pager.cursor));
 	kv_pager_release(&s->pager);
+	adapt_width(l, s);
 	s->has_page = s->has_ended = true;
 	fiber_cond_broadcast(&l->changed);
 }
@@ -223,11 +245,16 @@ static void lister_main(void *arg)
 static void start_lister(struct mirror_list *l)
 {
 	struct lister *s = &l->listers[l->started++ % LISTERS];
+	uint32_t first = mirror_place(buf_slice(&l->unassigned));
+	uint8_t limit[2];
 	struct slice end;
 
-	*s = (struct lister){.list = l};
+	be16_put(limit, (uint16_t)u64_min(first + l->width, TXN_PLACES));
 	kv_client_range(l->want.client, buf_slice(&l->unassigned), &end);
-	l->all_started = end.len == 0 || end.p[0] >= TXN_PLACES >> 8;
+	if (end.len == 0 || slice_cmp(end, slice_of(limit, sizeof(limit))) > 0)
+		end = slice_of(limit, sizeof(limit));
+	*s = (struct lister){.list = l, .width = mirror_place(end) - first};
+	l->all_started = mirror_place(end) == TXN_PLACES;
 	open_pager(&s->pager, &l->want, buf_slice(&l->unassigned), end);
 	set_key(&l->unassigned, end);
 	if (fiber_group_start(&l->fibers, fiber_sched_self(), lister_main, s) != 0) {
@@ -243,6 +270,7 @@ struct mirror_list *mirror_list_new(struct mirror_state have, struct mirror_stat
 
 	l->have = have;
 	l->want = want;
+	l->width = have.client == want.client ? TXN_PLACES : 1;
 	l->salt = env_random(fiber_env());
 	set_key(&l->unassigned, from);
 	return l;

@@ -31,6 +31,7 @@ void mirror_list_free(struct mirror_list *l);
 int mirror_list_next(struct mirror_list *l, const struct mirror_page **out, struct msg *m);
 
 bool mirror_item_decode(struct dec *d, struct kv_page_item *out); /* false: none is left */
+uint32_t mirror_place(struct slice key);			  /* or of a shorter bound */
 int mirror_blame(struct msg *m, int err, const char *site);	  /* returns @err, also 0 */
 
 #endif

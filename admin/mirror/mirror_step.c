@@ -3,10 +3,8 @@
 #include <time.h>
 
 #include "admin/mirror/mirror.h"
-#include "base/bytes.h"
 #include "base/check.h"
 #include "base/err.h"
-#include "base/u64.h"
 
 #define ATTEMPTS 4u /* each may find that a snapshot is gone, or that a cluster number has changed */
 
@@ -17,7 +15,7 @@ static int at_source(struct msg *m, int err)
 
 uint32_t mirror_percent(struct slice cursor)
 {
-	return cursor.len < 2 ? 0 : (uint32_t)u64_min(100u * be16_get(cursor.p) / TXN_PLACES, 100);
+	return 100 * mirror_place(cursor) / TXN_PLACES;
 }
 
 /* ---- the source ---- */
@@ -32,13 +30,32 @@ static bool has_had_step(const struct kv_site *s)
 	return s->latest_id || s->base.source_id;
 }
 
+static bool is_final(const struct kv_site *theirs, struct kv_site_step step)
+{
+	return theirs->state == KV_SITE_DEMOTED && theirs->last_id &&
+	       step.source_id >= theirs->last_id;
+}
+
+/* A source that has left the state DEMOTED may have taken writes, or knows a store that does. */
+static int revise_final(struct mirror *mi, const struct kv_site *theirs, struct msg *m)
+{
+	struct kv_site *s = &mi->site;
+
+	if (!mi->is_writer || !s->final || !is_store(mi->source, s->source) ||
+	    is_final(theirs, s->base))
+		return 0;
+	s->final = false;
+	return kv_site_put(mi->standby, s, m);
+}
+
 static int read_source(struct mirror *mi, struct kv_site *out, struct msg *m)
 {
 	char followed[33], given[33];
 	int err = kv_site_get(mi->source, out, m);
 
+	err = err ? at_source(m, err) : revise_final(mi, out, m);
 	if (err)
-		return at_source(m, err);
+		return err;
 	if (is_store(mi->source, kv_client_layout(mi->standby)->cluster))
 		return msg_set(m, ERR_INVAL, "a store cannot follow itself");
 	if (kv_site_is_standby(out))
@@ -60,12 +77,10 @@ int mirror_check_source(struct mirror *mi, struct msg *m)
 }
 
 /* A source that was put back from disk images uses its ids again, so the time must agree, too. */
-static int find_at_source(struct mirror *mi, struct kv_site_step step, struct msg *m)
+int mirror_find_step(struct kv_client *source, struct kv_site_step step, struct msg *m)
 {
 	struct kv_snap snap;
-	int err = step.source_id && is_store(mi->source, mi->site.source)
-			  ? kv_snap_find_id(mi->source, step.source_id, &snap, m)
-			  : ERR_NOT_FOUND;
+	int err = step.source_id ? kv_snap_find_id(source, step.source_id, &snap, m) : ERR_NOT_FOUND;
 
 	if (err == ERR_NOT_FOUND || (!err && snap.time_ns != step.time_ns))
 		return mirror_blame(m, ERR_STALE, "source");
@@ -80,14 +95,44 @@ static struct kv_follow describe(struct mirror *mi)
 	return f;
 }
 
-int mirror_register(struct mirror *mi, struct msg *m)
+static int report(struct mirror *mi, struct msg *m)
 {
 	struct kv_follow self = describe(mi);
+
+	return at_source(m, kv_follower_report(mi->source, &self, m));
+}
+
+/* A source that neither has the base nor remembers it may have gone back in time, as in a rescue.
+ * Each report overwrites that memory, so this comes first. ERR_STALE: the base is gone. */
+static int find_base(struct mirror *mi, struct msg *m)
+{
+	struct kv_site *s = &mi->site;
+	struct kv_followers all = {0};
+	bool remembers = false;
+	int err = mirror_find_step(mi->source, s->base, m);
+
+	if (err != ERR_STALE || !s->base.source_id)
+		return err;
+	err = at_source(m, kv_followers_list(mi->source, &all, m));
+	for (uint32_t i = 0; i < all.count; i++)
+		remembers |= all.items[i].base_time_ns == s->base.time_ns;
+	kv_followers_release(&all);
+	if (!err && !remembers) {
+		s->renumber = s->number + 1;
+		err = kv_site_put(mi->standby, s, m);
+	}
+	return err ? err : ERR_STALE;
+}
+
+int mirror_register(struct mirror *mi, struct msg *m)
+{
+	int err;
 
 	CHECK(mi->is_writer);
 	if (mi->site.next.source_id) /* a report would drop that snapshot */
 		return 0;
-	return at_source(m, kv_follower_report(mi->source, &self, m));
+	err = find_base(mi, m);
+	return err && err != ERR_STALE ? err : report(mi, m);
 }
 
 /* ---- beginning ---- */
@@ -101,20 +146,17 @@ static int return_to_base(struct mirror *mi, struct msg *m)
 		return ERR_STALE;
 	if (!has_had_step(&mi->site))
 		return mi->site.phase == MIRROR_IDLE ? 0 : ERR_STALE;
-	err = find_at_source(mi, mi->site.base, m);
+	err = find_base(mi, m);
 	return err ? err : mirror_undo(mi, m);
 }
 
 /* A rescued source gives out data versions again. Incremental backups of the standby would trust
  * them, unless its own cluster number changes, too. */
-static bool follow_number(struct kv_site *s, const struct kv_snap *next)
+static void follow_number(struct kv_site *s, const struct kv_snap *next)
 {
-	bool rises = has_had_step(s) && s->source_number != KV_CLUSTER_NUMBER(next->id);
-
-	s->source_number = KV_CLUSTER_NUMBER(next->id);
-	if (rises)
+	if (has_had_step(s) && s->source_number != KV_CLUSTER_NUMBER(next->id))
 		s->renumber = s->number + 1;
-	return rises;
+	s->source_number = KV_CLUSTER_NUMBER(next->id);
 }
 
 static int begin(struct mirror *mi, struct msg *m)
@@ -130,8 +172,9 @@ static int begin(struct mirror *mi, struct msg *m)
 	err = kv_follower_snapshot(mi->source, &self, &next, m);
 	if (err)
 		return msg_wrap(m, err, "cannot take a snapshot of the source");
-	if (follow_number(s, &next))
-		return msg_set(m, ERR_STALE, "the source has been rescued");
+	follow_number(s, &next);
+	if (s->renumber > s->number)
+		return msg_set(m, ERR_STALE, "the source may have lost changes");
 	memcpy(s->source, kv_client_layout(mi->source)->cluster, sizeof(s->source));
 	s->next = (struct kv_site_step){next.id, next.time_ns};
 	s->phase = phase;
@@ -172,7 +215,7 @@ static int advise_on_space(struct mirror *mi, int err, struct msg *m)
 
 	if (err == ERR_NOSPACE &&
 	    kv_snap_find_id(mi->source, mi->site.next.source_id, &next, &ignored) == 0)
-		msg_add(m, ". Or delete files at the source, and there run `paxfs snapshot rm %s`",
+		msg_add(m, ". Or delete files at the source, and run `paxfs snapshot rm --force %s`",
 			next.name);
 	return err;
 }
@@ -211,12 +254,6 @@ static void name_step(struct mirror *mi, uint32_t nth)
 		snprintf(name + len, sizeof(mi->step.name) - len, ".%u", nth);
 }
 
-static bool is_final(const struct kv_site *theirs, struct kv_site_step step)
-{
-	return theirs->state == KV_SITE_DEMOTED && theirs->last_id &&
-	       step.source_id >= theirs->last_id;
-}
-
 static int commit(struct mirror *mi, const struct kv_site *theirs, struct msg *m)
 {
 	struct kv_site done = mi->site;
@@ -245,14 +282,10 @@ static int run_phases(struct mirror *mi, struct msg *m)
 	struct kv_site theirs, *s = &mi->site;
 	int err = read_source(mi, &theirs, m);
 
-	if (!err && s->final && !is_final(&theirs, s->base)) {
-		s->final = false;
-		err = kv_site_put(mi->standby, s, m);
-	}
 	if (err)
 		return err;
 	mi->step.resumed = s->phase == MIRROR_COPYING || s->phase == MIRROR_COMPARING;
-	err = mi->step.resumed ? find_at_source(mi, s->next, m) : begin(mi, m);
+	err = mi->step.resumed ? mirror_find_step(mi->source, s->next, m) : begin(mi, m);
 	if (!err)
 		err = copy(mi, m);
 	if (!err)
@@ -297,7 +330,7 @@ int mirror_step(struct mirror *mi, struct msg *m)
 	if (err)
 		return err;
 	CHECK(mi->site.phase == MIRROR_IDLE && mi->site.latest_id != 0);
-	(void)mirror_register(mi, m); /* the next step reports its base again */
+	(void)report(mi, m); /* the next step reports its base again */
 	return 0;
 }
 

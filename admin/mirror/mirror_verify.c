@@ -53,7 +53,9 @@ int mirror_verify(struct mirror_verify *v, struct msg *m)
 			break;
 		}
 		tried_id = s.latest_id;
-		err = compare_rest(v, &s, &cursor, m);
+		err = mirror_find_step(v->source, s.base, m);
+		if (!err)
+			err = compare_rest(v, &s, &cursor, m);
 		if (err != ERR_STALE)
 			break;
 	}

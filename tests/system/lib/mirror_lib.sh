@@ -40,6 +40,7 @@ stop_follower() { # stop_follower [SIGNAL]
 }
 mirror_is() { at "$1" mirror -o json | jq -e "$2" >/dev/null; } # mirror_is SITE JQ-CONDITION
 latest_step() { at "${1:-b}" mirror -o json | jq -r .latest; }
+number_of_standby() { at b snapshot ls -o json | jq '.snapshots[-1].id / 4294967296 | floor'; }
 has_stepped_since() { [ "$(latest_step)" != "$1" ]; }
 mirror_snapshots() { at a snapshot ls -o json | jq -r '.snapshots[] | select(.state == "ready") | .name'; } # oldest first
 # Leaves half a step. Its changes must lie in many places, and take some seconds at 1 MiB a second.

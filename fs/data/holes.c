@@ -2,6 +2,7 @@
  * are looked at, and only in stripes that S says may hold any. */
 #include "base/bytes.h"
 #include "base/u64.h"
+#include "fs/data/block_versions.h"
 #include "fs/pending/pending.h"
 
 #define KEYS_PER_SCAN  128u /* the store may read the values, though it does not send them: 4 MiB */
@@ -14,6 +15,7 @@ struct walk {
 	uint64_t data_id, at, end; /* blocks */
 	const struct fs_stripe_set *far;
 	uint64_t tallied; /* blocks that fn has not seen: a tally names only its last one */
+	fs_version_fn *each; /* or NULL */
 };
 
 static int block_of(const struct txn_item *it, uint64_t *block)
@@ -40,16 +42,18 @@ static int tell(struct fs_op *op, struct walk *w, uint64_t end, fs_run_fn *fn, v
 		if (op->m.reads[0].limit == TXN_SCAN_TALLY &&
 		    r->items[i].version == TXN_VERSION_OUTLINE && r->items[i].value.len == 4)
 			w->tallied += le32_get(r->items[i].value.p) - 1;
+		if (w->each)
+			*go = w->each(ctx, block, r->items[i].version);
 		if (i > 0 && block == next) {
 			next++;
 			continue;
 		}
-		if (i > 0)
+		if (i > 0 && fn)
 			*go = fn(ctx, first, next);
 		first = block;
 		next = block + 1;
 	}
-	if (r->item_count > 0 && *go)
+	if (r->item_count > 0 && *go && fn)
 		*go = fn(ctx, first, next);
 	w->at = r->more ? next : end;
 	return 0;
@@ -263,19 +267,31 @@ int fs_seek(struct fs *fs, fs_ino ino, uint64_t offset, bool hole, uint64_t *out
 	return err;
 }
 
-int fs__block_runs(struct fs *fs, const struct fs_inode *rec, fs_run_fn *fn, void *ctx)
+static int walk_file(struct fs *fs, const struct fs_inode *rec, fs_run_fn *fn, fs_version_fn *each,
+		     void *ctx)
 {
 	struct fs_stripe_set far = {0};
 	struct walk w = {.fs = fs,
 			 .data_id = rec->data_id,
 			 .end = fs__blocks_end(rec->size) / BLOCK_SIZE,
-			 .far = &far};
+			 .far = &far,
+			 .each = each};
 	int err = rec->size > STRIPE_SIZE ? fs__stripes_get(fs, rec->data_id, &far) : 0;
 
 	if (!err)
-		err = walk_blocks(&w, TXN_SCAN_OUTLINES, fn, ctx);
+		err = walk_blocks(&w, each ? KEYS_PER_SCAN : TXN_SCAN_OUTLINES, fn, ctx);
 	fs__stripes_release(&far);
 	return err;
+}
+
+int fs__block_runs(struct fs *fs, const struct fs_inode *rec, fs_run_fn *fn, void *ctx)
+{
+	return walk_file(fs, rec, fn, NULL, ctx);
+}
+
+int fs__block_versions(struct fs *fs, const struct fs_inode *rec, fs_version_fn *fn, void *ctx)
+{
+	return walk_file(fs, rec, NULL, fn, ctx);
 }
 
 /* ---- st_blocks ---- */

@@ -45,6 +45,9 @@ struct fs_tree_entry {
 	/* FS_TREE_DATA */
 	const struct fs_tree_run *runs; /* ascending, not empty, within the size */
 	uint32_t run_count;
+	/* FS_TREE_SELECTED: all data of the file. `runs` has only the selected blocks then. */
+	const struct fs_tree_run *all_runs;
+	uint32_t all_run_count;
 	/* With another flaw than FS_TREE_XATTRS, only path, name and depth are valid. */
 	enum fs_tree_flaw flaw;
 };
@@ -59,9 +62,15 @@ struct fs_tree_entry {
 #define FS_TREE_BELOW	4u /* the entries of a directory */
 #define FS_TREE_ALL	7u
 
+#define FS_TREE_SELECTED 8u /* with FS_TREE_DATA: see fs_tree_walk_select */
+
 /* Which parts of an entry are needed. Called once for each, in order, but well before fs_tree_next
  * returns it. @e has no details yet. Must not block. */
 typedef unsigned fs_tree_wants_fn(void *ctx, const struct fs_tree_entry *e);
+
+/* Is this block of @e needed? @version is that of its key. Must not block. */
+typedef bool fs_tree_select_fn(void *ctx, const struct fs_tree_entry *e, struct fs_tree_run block,
+			       uint64_t version);
 
 struct fs_tree_walk;
 
@@ -69,6 +78,8 @@ struct fs_tree_walk;
 struct fs_tree_walk *fs_tree_walk_new(struct fs *fs, fs_ino top, fs_tree_wants_fn *wants, void *ctx);
 /* Call it at once. The walk then gives entries with a `flaw`, and goes on behind them. */
 void fs_tree_walk_tolerate(struct fs_tree_walk *w);
+/* Call it at once. @fn chooses the data of entries with FS_TREE_SELECTED, and gets the walk's ctx. */
+void fs_tree_walk_select(struct fs_tree_walk *w, fs_tree_select_fn *fn);
 /* *e is borrowed until the next call of this; NULL at the end. After an error the walk is over. */
 int fs_tree_next(struct fs_tree_walk *w, const struct fs_tree_entry **e, struct msg *m);
 /* The next piece of the present entry's runs, borrowed until the next call on @w; empty after the last

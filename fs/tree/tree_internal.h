@@ -75,7 +75,7 @@ struct tree_item {
 	unsigned wanted;
 	bool busy; /* a job reads details or runs */
 	char *path, *link;
-	struct buf target, xattr_bytes, xattrs, runs;
+	struct buf target, xattr_bytes, xattrs, runs, all_runs;
 	struct fs_tree_run whole;
 	TAILQ_ENTRY(tree_item) chain;
 };
@@ -83,6 +83,7 @@ struct tree_item {
 struct fs_tree_walk {
 	struct tree_crew crew;
 	fs_tree_wants_fn *wants;
+	fs_tree_select_fn *selects;
 	void *ctx;
 	struct tree_list *list; /* the innermost one */
 	size_t held;

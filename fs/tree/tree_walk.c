@@ -1,5 +1,6 @@
 /* The walk: lists become items, jobs complete them, and the caller takes them in order. */
 #include "base/u64.h"
+#include "fs/data/block_versions.h"
 #include "fs/rights/acl.h"
 #include "fs/tree/tree_internal.h"
 
@@ -28,27 +29,54 @@ int fs_tree_path_cmp(const char *a, const char *b)
 
 /* ---- details ---- */
 
-static bool add_run(void *ctx, uint64_t first, uint64_t end)
+static struct fs_tree_run run_of(const struct tree_item *it, uint64_t first, uint64_t end)
 {
-	struct tree_item *it = ctx;
-	struct fs_tree_run *runs = (void *)it->runs.data, run = {.offset = first * BLOCK_SIZE};
-	size_t count = it->runs.len / sizeof(run);
+	uint64_t offset = first * BLOCK_SIZE;
 
-	run.len = u64_min(end * BLOCK_SIZE, it->rec.size) - run.offset;
+	return (struct fs_tree_run){offset, u64_min(end * BLOCK_SIZE, it->rec.size) - offset};
+}
+
+static bool append_run(struct buf *list, struct fs_tree_run run)
+{
+	struct fs_tree_run *runs = (void *)list->data;
+	size_t count = list->len / sizeof(run);
+
 	if (count > 0 && runs[count - 1].offset + runs[count - 1].len == run.offset)
 		runs[count - 1].len += run.len;
 	else
-		buf_add(&it->runs, &run, sizeof(run));
-	return buf_ok(&it->runs);
+		buf_add(list, &run, sizeof(run));
+	return buf_ok(list);
+}
+
+static bool add_run(void *ctx, uint64_t first, uint64_t end)
+{
+	struct tree_item *it = ctx;
+
+	return append_run(&it->runs, run_of(it, first, end));
+}
+
+static bool add_block(void *ctx, uint64_t block, uint64_t version)
+{
+	struct tree_item *it = ctx;
+	const struct fs_tree_walk *w = container_of(it->crew, struct fs_tree_walk, crew);
+	struct fs_tree_run run = run_of(it, block, block + 1);
+
+	if (w->selects(w->ctx, &it->e, run, version) && !append_run(&it->runs, run))
+		return false;
+	return append_run(&it->all_runs, run);
 }
 
 static int read_runs(struct tree_item *it)
 {
-	int err = fs__block_runs(it->crew->fs, &it->rec, add_run, it);
+	struct fs *fs = it->crew->fs;
+	int err = it->wanted & FS_TREE_SELECTED ? fs__block_versions(fs, &it->rec, add_block, it)
+						: fs__block_runs(fs, &it->rec, add_run, it);
 
 	it->e.runs = (void *)it->runs.data;
 	it->e.run_count = (uint32_t)(it->runs.len / sizeof(*it->e.runs));
-	return err || buf_ok(&it->runs) ? err : ERR_NOMEM;
+	it->e.all_runs = (void *)it->all_runs.data;
+	it->e.all_run_count = (uint32_t)(it->all_runs.len / sizeof(*it->e.runs));
+	return err || (buf_ok(&it->runs) && buf_ok(&it->all_runs)) ? err : ERR_NOMEM;
 }
 
 /* False: the item is full. Those of users come last, so they displace no ACL. */
@@ -141,6 +169,11 @@ static bool needs_data(const struct tree_item *it)
 	return it->wanted & FS_TREE_DATA && it->rec.type == FS_T_FILE && it->rec.size > 0;
 }
 
+static bool needs_runs(const struct tree_item *it)
+{
+	return needs_data(it) && (it->rec.holes || it->wanted & FS_TREE_SELECTED);
+}
+
 static void complete_item(void *arg)
 {
 	struct tree_item *it = arg;
@@ -155,7 +188,7 @@ static void complete_item(void *arg)
 	if (it->crew->tolerant && needs_target(it) &&
 	    (it->target.len == 0 || it->target.len > FS_SYMLINK_MAX))
 		it->e.flaw = FS_TREE_BAD_INODE;
-	if (!err && needs_data(it) && it->rec.holes)
+	if (!err && needs_runs(it))
 		err = read_runs(it);
 	(void)tree__fail(it->crew, err, it->path);
 	it->busy = false;
@@ -209,7 +242,7 @@ static struct tree_item *add_item(struct fs_tree_walk *w, const struct tree_chil
 		it->wanted = w->wants ? w->wants(w->ctx, &it->e) : FS_TREE_ALL;
 	if (it->link)
 		it->wanted = 0;
-	if (needs_data(it) && !it->rec.holes) {
+	if (needs_data(it) && !needs_runs(it)) {
 		it->whole.len = it->rec.size;
 		it->e.runs = &it->whole;
 		it->e.run_count = 1;
@@ -218,7 +251,7 @@ static struct tree_item *add_item(struct fs_tree_walk *w, const struct tree_chil
 	w->item_count++;
 	if (!w->due)
 		w->due = it;
-	it->busy = needs_target(it) || needs_xattrs(it) || (needs_data(it) && it->rec.holes);
+	it->busy = needs_target(it) || needs_xattrs(it) || needs_runs(it);
 	if (it->busy)
 		tree__start(&w->crew, complete_item, it);
 	return it;
@@ -317,6 +350,7 @@ static void drop_item(struct fs_tree_walk *w, struct tree_item *it)
 	buf_release(&it->xattr_bytes);
 	buf_release(&it->xattrs);
 	buf_release(&it->runs);
+	buf_release(&it->all_runs);
 	mem_free(it->path);
 	mem_free(it->link);
 	mem_free(it);
@@ -338,6 +372,11 @@ struct fs_tree_walk *fs_tree_walk_new(struct fs *fs, fs_ino top, fs_tree_wants_f
 void fs_tree_walk_tolerate(struct fs_tree_walk *w)
 {
 	w->crew.tolerant = true;
+}
+
+void fs_tree_walk_select(struct fs_tree_walk *w, fs_tree_select_fn *fn)
+{
+	w->selects = fn;
 }
 
 int fs_tree_next(struct fs_tree_walk *w, const struct fs_tree_entry **e, struct msg *m)

@@ -19,7 +19,9 @@ static void check_entry(const struct backup_reader *r, struct buf *before)
 	CHECK(e->depth == (*e->path ? slashes + 1 : 0));
 	CHECK(before->len == 0 || fs_tree_path_cmp((char *)before->data, e->path) < 0);
 	CHECK(backup__data_bytes(e) <= e->attr.size);
-	CHECK(e->run_count == 0 || r->place.sequence <= r->file->head.sequence);
+	CHECK(e->run_count == 0 || r->contents.place.sequence <= r->file->head.sequence);
+	for (uint32_t i = 0; i < r->contents.layer_count; i++)
+		CHECK(r->contents.layers[i].place.sequence + i <= r->file->head.sequence);
 	CHECK(buf_set(before, slice_of(e->path, strlen(e->path) + 1)) == 0);
 	mem_free(path);
 }
@@ -69,7 +71,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct buf b = BUF_INIT;
 
 	try_file(slice_of(data, size));
-	for (; t.format <= BACKUP_FORMAT_OMITS; t.format++) {
+	for (; t.format <= BACKUP_FORMAT_LAYERS; t.format++) {
 		buf_reset(&b);
 		buf_add(&b, before, sizeof(before));
 		buf_add(&b, data, size);

@@ -19,6 +19,7 @@ struct backup_head {
 	uint64_t stored_files, stored_bytes; /* with data in this archive */
 	char path[BACKUP_PATH_SIZE];	     /* of the top in the store, as "a/b"; the root is "" */
 	uint64_t omissions;
+	uint64_t snapshot, stamp; /* with --blocks: its id, and kv_snap_stamp. Otherwise 0 */
 };
 
 struct backup_progress {
@@ -93,7 +94,8 @@ int backup_restore(struct backup_selection *s, struct fs *fs, fs_ino dir, struct
 struct backup_job {
 	struct fs *fs; /* it must not change */
 	fs_ino top;
-	struct backup_head head; /* the caller sets store, cluster_number, time_ns, id and path */
+	/* The caller sets store, cluster_number, time_ns, id, path, snapshot and stamp. */
+	struct backup_head head;
 	/* Or NULL. With another cluster number it is not used; ERR_IDENTITY with another store,
 	 * ERR_INVAL if its top has neither the path nor the inode of this one. */
 	const struct backup_file *base;
@@ -105,6 +107,8 @@ struct backup_job {
 	uint64_t size; /* of the archive, afterwards */
 };
 
+/* Can the backup @h store single blocks of the files that have changed since @base? */
+bool backup_adds_layers(const struct backup_head *h, const struct backup_head *base);
 /* From a fiber. Completes j->head. After an error the output lacks its end. */
 int backup_write(struct backup_job *j, struct msg *m);
 

@@ -13,6 +13,7 @@
 #define BACKUP_TRAILER_SIZE 48u
 #define BACKUP_FORMAT	    2u
 #define BACKUP_FORMAT_OMITS 3u /* only with omissions, which older programs would take for deletions */
+#define BACKUP_FORMAT_LAYERS 4u /* only with --blocks */
 
 static inline int backup__tick(struct backup_progress *p, uint64_t entries, uint64_t bytes,
 			       struct msg *m)
@@ -25,7 +26,7 @@ static inline int backup__tick(struct backup_progress *p, uint64_t entries, uint
 	return err ? msg_set(m, err, "%s", err_text(err)) : 0;
 }
 
-/* ---- manifest.c ---- */
+/* ---- backup_layers.c ---- */
 
 struct backup_place { /* where the runs of a file are, one behind the other */
 	uint32_t sequence;
@@ -34,11 +35,57 @@ struct backup_place { /* where the runs of a file are, one behind the other */
 	bool has_crc; /* not in an archive of format 1 */
 };
 
+struct backup_layer { /* the data of one file in one archive */
+	struct backup_place place;
+	const struct fs_tree_run *runs;
+	uint32_t run_count;
+};
+
+struct backup_cursor { /* in one layer */
+	uint32_t run;
+	uint64_t passed; /* bytes of the runs before `run` */
+	bool needed;	 /* the layer has supplied a piece */
+	uint64_t summed; /* for the caller: bytes that `crc` covers */
+	uint32_t crc;
+};
+
+struct backup_merge { /* zero-initialise, and release `memory` */
+	const struct fs_tree_run *runs;
+	uint32_t runs_left;
+	uint64_t run_done;
+	const struct backup_layer *layers;
+	struct backup_cursor *cursors;
+	uint32_t count;
+	struct buf memory;
+};
+
+struct backup_piece {
+	uint64_t offset, len; /* in the file */
+	uint32_t layer;
+	uint64_t at; /* bytes behind the layer's place */
+};
+
+/* Borrows the runs of @e, and @layers, which begin with the newest. ERR_NOMEM. */
+int backup__merge_begin(struct backup_merge *g, const struct fs_tree_entry *e,
+			const struct backup_layer *layers, uint32_t count);
+/* A piece crosses no multiple of @unit. False: the runs have ended, or no layer has the next byte. */
+bool backup__merge_next(struct backup_merge *g, uint64_t unit, struct backup_piece *p);
+bool backup__merge_covers(struct backup_merge *g); /* takes all pieces; false: a byte is missing */
+
+/* ---- manifest.c ---- */
+
+struct backup_contents { /* a whole file has only `place`, and any other one only layers */
+	struct backup_place place;
+	const struct backup_layer *layers; /* the newest first */
+	uint32_t layer_count;
+};
+
+uint64_t backup__run_bytes(const struct fs_tree_run *runs, uint32_t count);
 uint64_t backup__data_bytes(const struct fs_tree_entry *e);
 /* These append one record. */
 void backup__put_head(struct buf *b, uint32_t format, const struct backup_head *h);
 void backup__put_entry(struct buf *b, uint32_t format, const struct fs_tree_entry *e,
-		       struct backup_place place);
+		       const struct backup_contents *c);
 
 /* It concerns @name in the latest entry of that depth; with FS_TREE_XATTRS, that entry itself. */
 struct backup_omission {
@@ -66,6 +113,7 @@ bool backup__is_manifest(const uint8_t *block);
 
 /* Replaces @out. */
 int backup__read(const struct backup_file *f, uint64_t at, size_t len, struct buf *out, struct msg *m);
+/* Extends *@crc. */
 int backup__crc(const struct backup_file *f, uint64_t at, uint64_t end, struct backup_progress *p,
 		uint32_t *crc, struct msg *m);
 
@@ -73,7 +121,7 @@ int backup__crc(const struct backup_file *f, uint64_t at, uint64_t end, struct b
 struct backup_reader {
 	const struct backup_file *file;
 	struct fs_tree_entry e; /* `link` is "" or NULL */
-	struct backup_place place;
+	struct backup_contents contents;
 	struct slice inode; /* the part of the record that further names lack */
 	struct backup_omission omission; /* with a `why`, the record is no entry */
 	char *omitted_path;
@@ -81,7 +129,8 @@ struct backup_reader {
 	/* private */
 	uint64_t done, count; /* bytes and entries */
 	uint64_t omissions;
-	struct buf window, path, xattrs, runs;
+	struct buf window, path, xattrs, runs, layers, layer_runs;
+	struct backup_merge merge;
 	size_t used; /* of the window */
 };
 int backup__next(struct backup_reader *r, bool *end, struct msg *m);

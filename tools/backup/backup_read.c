@@ -35,18 +35,18 @@ int backup_check_order(const struct backup_file *files, uint32_t count, struct m
 	return 0;
 }
 
-/* The archive with the entry's data; NULL if it is older than all of @files. */
-static struct backup_file *holder(const struct backup_reader *r, struct backup_file *files)
+/* NULL: the layer is older than all of @files. */
+static struct backup_file *holder(const struct backup_layer *l, struct backup_file *files)
 {
-	return r->place.sequence < files->head.sequence
+	return l->place.sequence < files->head.sequence
 		       ? NULL
-		       : &files[r->place.sequence - files->head.sequence];
+		       : &files[l->place.sequence - files->head.sequence];
 }
 
 static int check_archive(struct backup_file *f, struct backup_progress *p, struct msg *m)
 {
 	if (f->state == BACKUP_UNCHECKED && !f->bare) {
-		uint32_t crc;
+		uint32_t crc = 0;
 		int err = backup__crc(f, 0, f->manifest_at, p, &crc, m);
 
 		if (err && err != ERR_IO)
@@ -102,47 +102,84 @@ struct source {
 	struct omitted *omitted;
 	bool found;
 	uint32_t depth; /* of the selected path */
-	uint32_t run, crc;
-	uint64_t run_done, done;
+	struct backup_layer whole; /* the only layer of a whole file */
+	struct backup_merge merge;
 	struct buf data;
 };
+
+static int changed_late(const struct source *s, const struct backup_file *f, struct msg *m)
+{
+	return msg_set(m, ERR_CORRUPT,
+		       "%s changed or became unreadable after its check, in the data of %s", f->name,
+		       s->r.e.path);
+}
+
+/* The checksum of a layer also covers the bytes that the file no longer needs. */
+static int skip_to(struct source *s, uint32_t layer, uint64_t at, struct msg *m)
+{
+	const struct backup_layer *l = &s->merge.layers[layer];
+	struct backup_cursor *c = &s->merge.cursors[layer];
+	struct backup_progress *p = s->selection->progress;
+	uint64_t counted = p->bytes;
+	int err;
+
+	CHECK(c->summed <= at);
+	err = backup__crc(holder(l, s->selection->files), l->place.offset + c->summed,
+			  l->place.offset + at, p, &c->crc, m);
+	p->bytes = counted;
+	c->summed = at;
+	return err;
+}
+
+static int compare_checksums(struct source *s, struct msg *m)
+{
+	int err = 0;
+
+	for (uint32_t i = 0; i < s->merge.count && !err; i++) {
+		const struct backup_layer *l = &s->merge.layers[i];
+
+		err = skip_to(s, i, backup__run_bytes(l->runs, l->run_count), m);
+		if (!err && l->place.has_crc && s->merge.cursors[i].crc != l->place.crc)
+			err = changed_late(s, &s->selection->files[l->place.sequence], m);
+	}
+	return err;
+}
 
 /* The check was an earlier read, and a frame that fails only now gives zeros. */
 static int read_piece(void *ctx, uint64_t *offset, struct slice *data, struct msg *m)
 {
 	struct source *s = ctx;
-	const struct fs_tree_run *run = &s->r.e.runs[s->run];
+	const struct backup_layer *l;
 	const struct backup_file *f;
+	struct backup_cursor *c;
+	struct backup_piece p;
 	bool was_sound;
 	int err;
 
 	*data = (struct slice){0};
-	if (s->run == s->r.e.run_count)
+	if (!backup__merge_next(&s->merge, WRITE_SIZE_MAX, &p)) {
+		CHECK(s->merge.runs_left == 0);
 		return 0;
-	*offset = run->offset + s->run_done;
-	f = holder(&s->r, s->selection->files);
+	}
+	l = &s->merge.layers[p.layer];
+	c = &s->merge.cursors[p.layer];
+	f = holder(l, s->selection->files);
 	CHECK(f);
 	was_sound = !compression__met_damage(f->frames);
-	err = backup__read(
-		f, s->r.place.offset + s->done,
-		u64_min(run->len - s->run_done, WRITE_SIZE_MAX - *offset % WRITE_SIZE_MAX),
-		&s->data, m);
+	err = skip_to(s, p.layer, p.at, m);
+	if (!err)
+		err = backup__read(f, l->place.offset + p.at, p.len, &s->data, m);
 	if (err)
 		return err;
+	*offset = p.offset;
 	*data = buf_slice(&s->data);
-	s->done += data->len;
-	s->run_done += data->len;
-	if (s->run_done == run->len) {
-		s->run++;
-		s->run_done = 0;
-	}
-	s->crc = crc32c(s->crc, data->p, data->len);
-	if (s->r.place.has_crc ? s->run == s->r.e.run_count && s->crc != s->r.place.crc
-			       : was_sound && compression__met_damage(f->frames))
-		return msg_set(m, ERR_CORRUPT,
-			       "%s changed or became unreadable after its check, in the data of %s",
-			       f->name, s->r.e.path);
-	return backup__tick(s->selection->progress, 0, data->len, m);
+	c->crc = crc32c(c->crc, data->p, data->len);
+	c->summed += p.len;
+	if (!l->place.has_crc && was_sound && compression__met_damage(f->frames))
+		return changed_late(s, f, m);
+	if (s->merge.runs_left == 0)
+		err = compare_checksums(s, m);
+	return err ? err : backup__tick(s->selection->progress, 0, data->len, m);
 }
 
 /* Behind an archive without a manifest, nothing shows that @f belongs to the chain of @last. */
@@ -155,13 +192,15 @@ static const struct backup_file *gap_after(const struct backup_file *f,
 	return NULL;
 }
 
-static int check_data(struct source *s, struct damage *d, struct msg *m)
+static int check_layer(struct source *s, const struct backup_layer *l, struct damage *d,
+		       struct msg *m)
 {
 	const struct backup_reader *r = &s->r;
-	struct backup_file *f = r->e.run_count ? holder(r, s->selection->files) : NULL;
+	struct backup_file *f = holder(l, s->selection->files);
 	struct backup_progress *p = s->selection->progress;
-	uint64_t end = r->place.offset + backup__data_bytes(&r->e), counted = p->bytes;
-	uint32_t crc = r->place.crc;
+	uint64_t end = l->place.offset + backup__run_bytes(l->runs, l->run_count);
+	uint64_t counted = p->bytes;
+	uint32_t crc = 0;
 	const struct backup_file *gap;
 	struct msg why;
 	int err;
@@ -172,19 +211,38 @@ static int check_data(struct source *s, struct damage *d, struct msg *m)
 	if (!f || !s->selection->damaged)
 		return 0;
 	gap = gap_after(f, r->file);
-	if (gap && !r->place.has_crc)
+	if (gap && !l->place.has_crc)
 		d->archive = gap;
 	if (d->archive || (!gap && f->state == BACKUP_INTACT))
 		return 0;
-	err = r->place.has_crc ? backup__crc(f, r->place.offset, end, p, &crc, &why)
+	err = l->place.has_crc ? backup__crc(f, l->place.offset, end, p, &crc, &why)
 			       : check_archive(f, p, &why);
 	if (s->maker) /* read_piece counts them */
 		p->bytes = counted;
 	if (err && err != ERR_CORRUPT && err != ERR_IO)
 		return msg_set(m, err, "%s", why.text);
-	if (err || crc != r->place.crc)
-		*d = (struct damage){f, r->place.has_crc};
+	if (err || (l->place.has_crc && crc != l->place.crc))
+		*d = (struct damage){f, l->place.has_crc};
 	return 0;
+}
+
+/* Also prepares the merge for read_piece. */
+static int check_data(struct source *s, struct damage *d, struct msg *m)
+{
+	const struct fs_tree_entry *e = &s->r.e;
+	struct backup_contents c = s->r.contents;
+	int err = 0;
+
+	if (c.layer_count == 0 && e->run_count > 0) {
+		s->whole = (struct backup_layer){c.place, e->runs, e->run_count};
+		c.layers = &s->whole;
+		c.layer_count = 1;
+	}
+	if (backup__merge_begin(&s->merge, e, c.layers, c.layer_count))
+		return msg_set(m, ERR_NOMEM, "%s", err_text(ERR_NOMEM));
+	for (uint32_t i = 0; i < c.layer_count && !err && !d->archive; i++)
+		err = check_layer(s, &c.layers[i], d, m);
+	return err;
 }
 
 static int omit(struct source *s, struct damage damage, struct msg *m)
@@ -220,8 +278,6 @@ static int take_entry(struct source *s, struct msg *m)
 		return err ? err : leave_out(s, d, m);
 	s->selection->entries++;
 	s->selection->bytes += backup__data_bytes(&e);
-	s->run = s->crc = 0;
-	s->done = 0;
 	e.depth -= s->depth;
 	return s->maker ? fs_tree_make(s->maker, &e, read_piece, s, m) : 0;
 }
@@ -329,6 +385,7 @@ static int go_through(struct backup_selection *sel, struct fs_tree_maker *maker,
 		mem_free(o);
 	}
 	backup__reader_release(&s.r);
+	buf_release(&s.merge.memory);
 	buf_release(&s.data);
 	return err;
 }

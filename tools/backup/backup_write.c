@@ -4,34 +4,40 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
-#include "base/random.h"
 #include "base/u64.h"
 #include "tools/backup/backup_internal.h"
 
-#define WHOLE UINT32_MAX
+#define WHOLE	      UINT32_MAX
+#define LAYERED	      UINT32_MAX
+#define LAYERED_SIZE  (1024u * 1024u) /* a smaller file is always stored whole */
+#define LAYERS_FOLDER ".paxfs-blocks" /* tar must not take a layer for the file */
 
-struct known { /* contents that an earlier archive has */
-	uint64_t data_id, version, size, offset;
+/* Contents that earlier archives have. With the sequence LAYERED, the file's runs are followed by
+ * those of its layers. */
+struct known {
+	uint64_t data_id, data_version, size;
+	int64_t mtime_ns; /* a store that runs from old copies of its disks repeats versions */
+	union {
+		uint64_t offset;
+		struct {
+			uint32_t first_layer, layer_count;
+		};
+	};
 	uint32_t first_run, crc;
 	uint32_t sequence, run_count; /* WHOLE: there is no hole, and the run is not kept */
 };
-
-/* A store that runs from old copies of all its disks gives the same data versions to other writes.
- * Their times tell them apart. One number for both saves memory. */
-static uint64_t version_of(const struct fs_attr *a)
-{
-	uint64_t mtime_ns = (uint64_t)a->mtime_ns;
-
-	return a->data_version ^ splitmix64(&mtime_ns);
-}
 
 struct writing {
 	struct backup_job *job;
 	struct known *known; /* by data id */
 	size_t known_count;
-	struct buf known_runs;
+	struct buf known_runs, known_layers;
+	struct buf layers; /* of the present file */
+	struct backup_merge merge;
+	uint32_t format; /* of the scratch file */
 	uint32_t crcs_from; /* archives with a lower sequence have format 1 */
 	struct fs_tree_walk *walk;
 	struct pax_writer *pax;
@@ -58,24 +64,37 @@ static int by_data_id(const void *a, const void *b)
 
 static void remember(struct writing *w, const struct backup_reader *r)
 {
+	const struct backup_contents *c = &r->contents;
 	const struct fs_attr *a = &r->e.attr;
-	bool whole = backup__data_bytes(&r->e) == a->size;
+	bool whole = backup__data_bytes(&r->e) == a->size && c->layer_count == 0;
 	size_t first_run = w->known_runs.len / sizeof(*r->e.runs);
+	struct known *k;
 
-	if (first_run > UINT32_MAX) /* its data is stored again */
-		return;
-	if (!r->place.has_crc && r->place.sequence >= w->crcs_from)
-		w->crcs_from = r->place.sequence + 1;
-	w->known[w->known_count++] = (struct known){.data_id = a->data_id,
-						    .version = version_of(a),
-						    .size = a->size,
-						    .offset = r->place.offset,
-						    .first_run = (uint32_t)first_run,
-						    .sequence = r->place.sequence,
-						    .crc = r->place.crc,
-						    .run_count = whole ? WHOLE : r->e.run_count};
+	if (first_run > UINT32_MAX || (c->layer_count > 0 && w->format < BACKUP_FORMAT_LAYERS))
+		return; /* its data is stored again */
+	if (!c->place.has_crc && c->place.sequence >= w->crcs_from)
+		w->crcs_from = c->place.sequence + 1;
+	k = &w->known[w->known_count++];
+	*k = (struct known){.data_id = a->data_id,
+			    .data_version = a->data_version,
+			    .size = a->size,
+			    .mtime_ns = a->mtime_ns,
+			    .offset = c->place.offset,
+			    .first_run = (uint32_t)first_run,
+			    .sequence = c->place.sequence,
+			    .crc = c->place.crc,
+			    .run_count = whole ? WHOLE : r->e.run_count};
 	if (!whole)
 		buf_add(&w->known_runs, r->e.runs, r->e.run_count * sizeof(*r->e.runs));
+	if (c->layer_count == 0)
+		return;
+	k->sequence = LAYERED;
+	k->first_layer = (uint32_t)(w->known_layers.len / sizeof(*c->layers));
+	k->layer_count = c->layer_count;
+	for (const struct backup_layer *l = c->layers; l < c->layers + c->layer_count; l++) {
+		buf_add(&w->known_layers, l, sizeof(*l));
+		buf_add(&w->known_runs, l->runs, l->run_count * sizeof(*l->runs));
+	}
 }
 
 static int load_base(struct writing *w, struct msg *m)
@@ -110,9 +129,22 @@ static int load_base(struct writing *w, struct msg *m)
 	}
 	backup__reader_release(&r);
 	qsort(w->known, w->known_count, sizeof(*w->known), by_data_id);
-	return err || buf_ok(&w->known_runs) ? err : no_memory(m);
+	return err || (buf_ok(&w->known_runs) && buf_ok(&w->known_layers)) ? err : no_memory(m);
 }
 
+bool backup_adds_layers(const struct backup_head *h, const struct backup_head *base)
+{
+	return base->snapshot && base->cluster_number == h->cluster_number &&
+	       base->snapshot < h->snapshot && base->stamp <= h->stamp;
+}
+
+static bool is_unchanged(const struct known *k, const struct fs_tree_entry *e)
+{
+	return k->data_version == e->attr.data_version && k->size == e->attr.size &&
+	       k->mtime_ns == e->attr.mtime_ns;
+}
+
+/* The contents of @e, or earlier ones that can take a layer; otherwise NULL. */
 static const struct known *find_known(const struct writing *w, const struct fs_tree_entry *e)
 {
 	const struct known *k = NULL;
@@ -120,12 +152,55 @@ static const struct known *find_known(const struct writing *w, const struct fs_t
 	if (w->known && S_ISREG(e->attr.mode) && !e->link)
 		k = bsearch(&(struct known){.data_id = e->attr.data_id}, w->known, w->known_count,
 			    sizeof(*k), by_data_id);
-	return k && k->version == version_of(&e->attr) && k->size == e->attr.size ? k : NULL;
+	if (!k || is_unchanged(k, e))
+		return k;
+	if (!backup_adds_layers(&w->job->head, &w->job->base->head) || k->sequence < w->crcs_from)
+		return NULL;
+	return e->attr.size >= LAYERED_SIZE && k->data_version < e->attr.data_version ? k : NULL;
+}
+
+/* The place and runs that the base has for the file. The runs may point to @whole. */
+static struct backup_layer recall(const struct writing *w, const struct known *k,
+				  struct fs_tree_run *whole)
+{
+	const struct fs_tree_run *runs = (void *)w->known_runs.data;
+
+	*whole = (struct fs_tree_run){.len = k->size};
+	return (struct backup_layer){
+		.place = {k->sequence, k->offset, k->crc, k->sequence >= w->crcs_from},
+		.runs = k->run_count == WHOLE || !runs ? whole : runs + k->first_run,
+		.run_count = k->run_count == WHOLE ? 1 : k->run_count};
 }
 
 static unsigned wants(void *ctx, const struct fs_tree_entry *e)
 {
-	return find_known(ctx, e) ? FS_TREE_DETAILS : FS_TREE_ALL;
+	const struct known *k = find_known(ctx, e);
+
+	if (!k)
+		return FS_TREE_ALL;
+	return is_unchanged(k, e) ? FS_TREE_DETAILS : FS_TREE_ALL | FS_TREE_SELECTED;
+}
+
+static int by_containment(const void *a, const void *b)
+{
+	const struct fs_tree_run *block = a, *run = b;
+
+	return block->offset < run->offset ? -1 : block->offset + block->len > run->offset + run->len;
+}
+
+/* When a file grows, its last block gains zeros and keeps its version. */
+static bool is_new_block(void *ctx, const struct fs_tree_entry *e, struct fs_tree_run block,
+			 uint64_t version)
+{
+	const struct writing *w = ctx;
+	const struct known *k = find_known(w, e);
+	struct fs_tree_run whole;
+	struct backup_layer had;
+
+	CHECK(k);
+	had = recall(w, k, &whole);
+	return version > w->job->base->head.stamp ||
+	       !bsearch(&block, had.runs, had.run_count, sizeof(block), by_containment);
 }
 
 /* ---- entries ---- */
@@ -183,36 +258,117 @@ static int put_data(struct writing *w, const struct fs_tree_entry *e, struct bac
 	return err ? err : pax__data(w->pax, e->attr.size, (struct slice){0}, m);
 }
 
-static int put_entry(struct writing *w, struct fs_tree_entry e, struct msg *m)
+static void put_record(struct writing *w, const struct fs_tree_entry *e,
+		       const struct backup_contents *c)
 {
-	struct backup_head *h = &w->job->head;
-	struct backup_place place = {.sequence = h->sequence, .has_crc = true};
-	struct fs_tree_run whole = {.len = e.attr.size};
-	const struct known *k = find_known(w, &e);
 	size_t before = w->records.len;
-	int err = 0;
 
-	if (k) {
-		const struct fs_tree_run *runs = (void *)w->known_runs.data;
-
-		place = (struct backup_place){k->sequence, k->offset, k->crc,
-					      k->sequence >= w->crcs_from};
-		e.run_count = k->run_count == WHOLE ? 1 : k->run_count;
-		e.runs = k->run_count == WHOLE || !runs ? &whole : runs + k->first_run;
-	} else if (h->base ? e.run_count > 0 : !S_ISSOCK(e.attr.mode)) { /* tar has no sockets */
-		err = pax__begin(w->pax, &e, m);
-		if (!err && S_ISREG(e.attr.mode) && !e.link)
-			err = put_data(w, &e, &place, m);
-	}
-	if (err)
-		return err;
-	h->entries++;
-	h->bytes += backup__data_bytes(&e);
-	backup__put_entry(&w->records, w->second_format, &e, place); /* only to measure it */
+	w->job->head.entries++;
+	w->job->head.bytes += backup__data_bytes(e);
+	backup__put_entry(&w->records, w->second_format, e, c); /* only to measure it */
 	w->second_len += w->records.len - before;
 	w->records.len = before;
-	backup__put_entry(&w->records, BACKUP_FORMAT, &e, place);
+	backup__put_entry(&w->records, w->format, e, c);
+}
+
+static int put_whole(struct writing *w, const struct fs_tree_entry *e, struct msg *m)
+{
+	const struct backup_head *h = &w->job->head;
+	struct backup_contents c = {.place = {.sequence = h->sequence, .has_crc = true}};
+	int err = 0;
+
+	if (h->base ? e->run_count > 0 : !S_ISSOCK(e->attr.mode)) { /* tar has no sockets */
+		err = pax__begin(w->pax, e, m);
+		if (!err && S_ISREG(e->attr.mode) && !e->link)
+			err = put_data(w, e, &c.place, m);
+	}
+	if (!err)
+		put_record(w, e, &c);
+	return err;
+}
+
+/* ---- layers ---- */
+
+static int put_new_layer(struct writing *w, struct fs_tree_entry e, struct msg *m)
+{
+	struct backup_layer l = {.place = {.sequence = w->job->head.sequence, .has_crc = true},
+				 .runs = e.runs,
+				 .run_count = e.run_count};
+	char *path = mem_must_printf(LAYERS_FOLDER "/%s", e.path);
+	int err;
+
+	e.path = path;
+	e.attr.mode = S_IFREG | 0600;
+	e.xattr_count = 0;
+	err = pax__begin(w->pax, &e, m);
+	if (!err)
+		err = put_data(w, &e, &l.place, m);
+	buf_add(&w->layers, &l, sizeof(l));
+	mem_free(path);
+	return err;
+}
+
+static void add_old_layers(struct writing *w, const struct known *k, struct backup_layer l)
+{
+	const struct backup_layer *all = (void *)w->known_layers.data;
+
+	if (k->sequence != LAYERED) {
+		buf_add(&w->layers, &l, sizeof(l));
+		return;
+	}
+	for (size_t i = 0; i < k->layer_count; i++) {
+		const struct fs_tree_run *runs = l.runs + l.run_count;
+
+		l = all[k->first_layer + i];
+		l.runs = runs;
+		buf_add(&w->layers, &l, sizeof(l));
+	}
+}
+
+/* Leaves out the layers that supply no byte any more. */
+static int put_layered_record(struct writing *w, const struct fs_tree_entry *e, struct msg *m)
+{
+	struct backup_layer *layers = (void *)w->layers.data;
+	struct backup_contents c = {.place.has_crc = true, .layers = layers};
+	uint32_t count = (uint32_t)(w->layers.len / sizeof(*layers));
+	bool complete;
+
+	if (!buf_ok(&w->layers) || backup__merge_begin(&w->merge, e, layers, count))
+		return no_memory(m);
+	complete = backup__merge_covers(&w->merge);
+	CHECK(complete);
+	for (uint32_t i = 0; i < count; i++)
+		if (w->merge.cursors[i].needed)
+			layers[c.layer_count++] = layers[i];
+	put_record(w, e, &c);
 	return 0;
+}
+
+/* ---- the walk ---- */
+
+static int put_entry(struct writing *w, struct fs_tree_entry e, struct msg *m)
+{
+	const struct known *k = find_known(w, &e);
+	bool same = k && is_unchanged(k, &e);
+	struct fs_tree_run whole;
+	struct backup_layer had;
+	int err;
+
+	if (!k || (!same && backup__data_bytes(&e) == backup__run_bytes(e.all_runs, e.all_run_count)))
+		return put_whole(w, &e, m);
+	buf_reset(&w->layers);
+	err = e.run_count > 0 ? put_new_layer(w, e, m) : 0;
+	if (err)
+		return err;
+	had = recall(w, k, &whole);
+	e.runs = same ? had.runs : e.all_runs;
+	e.run_count = same ? had.run_count : e.all_run_count;
+	if (same && k->sequence != LAYERED) {
+		put_record(w, &e, &(struct backup_contents){.place = had.place});
+		return 0;
+	}
+	add_old_layers(w, k, had);
+	return put_layered_record(w, &e, m);
 }
 
 static void put_omission(struct writing *w, const struct fs_tree_entry *e)
@@ -269,7 +425,7 @@ static int put_copy(struct writing *w, struct backup_trailer *t, struct msg *m)
 					    .fd = w->job->scratch,
 					    .head = w->job->head,
 					    .records_end = w->spilled,
-					    .format = BACKUP_FORMAT};
+					    .format = w->format};
 	struct backup_reader r = {.file = &scratch};
 	bool end = false;
 	int err = w->job->write(w->job->ctx, (struct slice){0}, m);
@@ -282,7 +438,7 @@ static int put_copy(struct writing *w, struct backup_trailer *t, struct msg *m)
 		if (!err && r.omission.why)
 			backup__put_omission(&w->records, &r.omission);
 		else if (!err && !end)
-			backup__put_entry(&w->records, t->format, &r.e, r.place);
+			backup__put_entry(&w->records, t->format, &r.e, &r.contents);
 		if (!err && (end || w->records.len >= BACKUP_CHUNK))
 			err = put_records(w, t, m);
 	}
@@ -304,11 +460,11 @@ static struct backup_trailer plan_copy(struct writing *w, uint32_t format, uint6
 static int put_manifest(struct writing *w, struct msg *m)
 {
 	struct fs_tree_entry e = {.path = BACKUP_MANIFEST, .depth = 1, .run_count = 1};
-	bool omits = w->job->head.omissions > 0;
+	bool omits = w->job->head.omissions > 0 && w->format < BACKUP_FORMAT_OMITS;
 	struct backup_trailer first =
-		plan_copy(w, omits ? BACKUP_FORMAT_OMITS : BACKUP_FORMAT, w->spilled);
+		plan_copy(w, omits ? BACKUP_FORMAT_OMITS : w->format, w->spilled);
 	struct backup_trailer second =
-		omits ? first : plan_copy(w, w->second_format, w->second_len);
+		first.format > BACKUP_FORMAT ? first : plan_copy(w, w->second_format, w->second_len);
 	uint64_t first_size = backup__manifest_size(first.records_len);
 	int err;
 
@@ -327,7 +483,10 @@ static int put_manifest(struct writing *w, struct msg *m)
 
 int backup_write(struct backup_job *j, struct msg *m)
 {
-	struct writing w = {.job = j, .second_format = j->head.path[0] ? BACKUP_FORMAT : 1};
+	uint32_t format = j->head.snapshot ? BACKUP_FORMAT_LAYERS : BACKUP_FORMAT;
+	struct writing w = {.job = j,
+			    .format = format,
+			    .second_format = j->head.path[0] || j->head.snapshot ? format : 1};
 	int err = j->base ? load_base(&w, m) : 0;
 
 	if (!err)
@@ -335,6 +494,7 @@ int backup_write(struct backup_job *j, struct msg *m)
 	if (!err) {
 		w.walk = fs_tree_walk_new(j->fs, j->top, wants, &w);
 		fs_tree_walk_tolerate(w.walk);
+		fs_tree_walk_select(w.walk, is_new_block);
 		err = put_entries(&w, m);
 		fs_tree_walk_free(w.walk);
 	}
@@ -345,6 +505,9 @@ int backup_write(struct backup_job *j, struct msg *m)
 	pax_free(w.pax);
 	mem_free(w.known);
 	buf_release(&w.known_runs);
+	buf_release(&w.known_layers);
+	buf_release(&w.layers);
+	buf_release(&w.merge.memory);
 	buf_release(&w.records);
 	return err;
 }

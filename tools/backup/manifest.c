@@ -30,13 +30,18 @@ enum { /* offsets in the trailer */
 
 /* ---- writing ---- */
 
-uint64_t backup__data_bytes(const struct fs_tree_entry *e)
+uint64_t backup__run_bytes(const struct fs_tree_run *runs, uint32_t count)
 {
 	uint64_t sum = 0;
 
-	for (uint32_t i = 0; i < e->run_count; i++)
-		sum += e->runs[i].len;
+	for (uint32_t i = 0; i < count; i++)
+		sum += runs[i].len;
 	return sum;
+}
+
+uint64_t backup__data_bytes(const struct fs_tree_entry *e)
+{
+	return backup__run_bytes(e->runs, e->run_count);
 }
 
 static size_t begin_record(struct buf *b)
@@ -66,11 +71,30 @@ void backup__put_head(struct buf *b, uint32_t format, const struct backup_head *
 		enc_str(b, h->path);
 	if (format >= BACKUP_FORMAT_OMITS)
 		enc_u64(b, h->omissions);
+	if (format >= BACKUP_FORMAT_LAYERS) {
+		enc_u64(b, h->snapshot);
+		enc_u64(b, h->stamp);
+	}
 	end_record(b, from);
 }
 
+static void put_layer(struct buf *b, uint32_t format, const struct backup_layer *l)
+{
+	enc_u64(b, l->place.sequence);
+	enc_u64(b, l->place.offset);
+	if (format >= 2) {
+		enc_bool(b, l->place.has_crc);
+		enc_u64(b, l->place.crc);
+	}
+	enc_u64(b, l->run_count);
+	for (uint32_t i = 0; i < l->run_count; i++) {
+		enc_u64(b, l->runs[i].offset);
+		enc_u64(b, l->runs[i].len);
+	}
+}
+
 static void put_inode(struct buf *b, uint32_t format, const struct fs_tree_entry *e,
-		      struct backup_place place)
+		      const struct backup_contents *c)
 {
 	const struct fs_attr *a = &e->attr;
 
@@ -91,21 +115,16 @@ static void put_inode(struct buf *b, uint32_t format, const struct fs_tree_entry
 		return;
 	enc_u64(b, a->data_id);
 	enc_u64(b, a->data_version);
-	enc_u64(b, place.sequence);
-	enc_u64(b, place.offset);
-	if (format >= 2) {
-		enc_bool(b, place.has_crc);
-		enc_u64(b, place.crc);
-	}
-	enc_u64(b, e->run_count);
-	for (uint32_t i = 0; i < e->run_count; i++) {
-		enc_u64(b, e->runs[i].offset);
-		enc_u64(b, e->runs[i].len);
-	}
+	put_layer(b, format, &(struct backup_layer){c->place, e->runs, e->run_count});
+	CHECK(format >= BACKUP_FORMAT_LAYERS || c->layer_count == 0);
+	if (format >= BACKUP_FORMAT_LAYERS)
+		enc_u64(b, c->layer_count);
+	for (uint32_t i = 0; i < c->layer_count; i++)
+		put_layer(b, format, &c->layers[i]);
 }
 
 void backup__put_entry(struct buf *b, uint32_t format, const struct fs_tree_entry *e,
-		       struct backup_place place)
+		       const struct backup_contents *c)
 {
 	size_t from = begin_record(b);
 
@@ -115,7 +134,7 @@ void backup__put_entry(struct buf *b, uint32_t format, const struct fs_tree_entr
 	enc_u64(b, e->attr.mode);
 	enc_bool(b, e->link != NULL);
 	if (!e->link)
-		put_inode(b, format, e, place);
+		put_inode(b, format, e, c);
 	end_record(b, from);
 }
 
@@ -212,7 +231,7 @@ int backup__crc(const struct backup_file *f, uint64_t at, uint64_t end, struct b
 	struct buf b = BUF_INIT;
 	int err = 0;
 
-	for (*crc = 0; !err && at < end; at += b.len) {
+	for (; !err && at < end; at += b.len) {
 		err = backup__read(f, at, u64_min(end - at, BACKUP_CHUNK), &b, m);
 		*crc = crc32c(*crc, b.data, b.len);
 		if (!err)
@@ -268,11 +287,11 @@ static int check_trailer(struct backup_file *f, const uint8_t *t, uint64_t end,
 			 struct backup_progress *p, struct msg *m)
 {
 	uint64_t len = be64_get(t + AT_RECORDS_LEN);
-	uint32_t crc;
+	uint32_t crc = 0;
 	int err;
 
 	f->format = be32_get(t + AT_FORMAT);
-	if (f->format == 0 || f->format > BACKUP_FORMAT_OMITS)
+	if (f->format == 0 || f->format > BACKUP_FORMAT_LAYERS)
 		return msg_set(m, ERR_UNSUPPORTED,
 			       "%s has format %u: it needs a newer paxfs, or is damaged", f->name,
 			       f->format);
@@ -321,6 +340,10 @@ static int read_head(struct backup_file *f, struct buf *b, struct msg *m)
 		dec_text(&d, h->path, sizeof(h->path));
 	if (f->format >= BACKUP_FORMAT_OMITS)
 		h->omissions = dec_u64(&d);
+	if (f->format >= BACKUP_FORMAT_LAYERS) {
+		h->snapshot = dec_u64(&d);
+		h->stamp = dec_u64(&d);
+	}
 	if (dec_end(&d) || h->id == 0 || h->entries == 0 || (h->base == 0) != (h->sequence == 0))
 		return damaged(f, "the head of its manifest is invalid", m);
 	return 0;
@@ -451,30 +474,52 @@ static bool follow(struct backup_reader *r, uint32_t depth, struct slice name)
 	return true;
 }
 
-static void get_runs(struct backup_reader *r, struct dec *d)
+/* Appends the runs to @runs, and leaves the layer's pointer NULL. */
+static struct backup_layer get_layer(const struct backup_file *f, struct dec *d, uint64_t size,
+				     struct buf *runs)
 {
-	struct fs_tree_entry *e = &r->e;
+	struct backup_layer l = {.place.sequence = (uint32_t)dec_u64_max(d, f->head.sequence)};
 	uint64_t end = 0;
 
-	e->attr.data_id = dec_u64(d);
-	e->attr.data_version = dec_u64(d);
-	r->place.sequence = (uint32_t)dec_u64_max(d, r->file->head.sequence);
-	r->place.offset = dec_u64_max(d, INT64_MAX);
-	if (r->file->format >= 2) {
-		r->place.has_crc = dec_bool(d);
-		r->place.crc = dec_u32(d);
+	l.place.offset = dec_u64_max(d, INT64_MAX);
+	if (f->format >= 2) {
+		l.place.has_crc = dec_bool(d);
+		l.place.crc = dec_u32(d);
 	}
-	e->run_count = dec_count(d, UINT32_MAX);
-	for (uint32_t i = 0; i < e->run_count && !d->err; i++) {
-		struct fs_tree_run run = {.offset = dec_u64_max(d, e->attr.size)};
+	l.run_count = dec_count(d, UINT32_MAX);
+	for (uint32_t i = 0; i < l.run_count && !d->err; i++) {
+		struct fs_tree_run run = {.offset = dec_u64_max(d, size)};
 
-		run.len = dec_u64_max(d, e->attr.size - run.offset);
+		run.len = dec_u64_max(d, size - run.offset);
 		if (run.offset < end || run.len == 0)
 			dec_fail(d);
 		end = run.offset + run.len;
-		buf_add(&r->runs, &run, sizeof(run));
+		buf_add(runs, &run, sizeof(run));
 	}
+	return l;
+}
+
+static void get_runs(struct backup_reader *r, struct dec *d)
+{
+	struct fs_tree_entry *e = &r->e;
+	uint32_t newer = UINT32_MAX;
+	struct backup_layer l;
+
+	e->attr.data_id = dec_u64(d);
+	e->attr.data_version = dec_u64(d);
+	l = get_layer(r->file, d, e->attr.size, &r->runs);
+	r->contents.place = l.place;
 	e->runs = (void *)r->runs.data;
+	e->run_count = l.run_count;
+	if (r->file->format >= BACKUP_FORMAT_LAYERS)
+		r->contents.layer_count = dec_count(d, UINT32_MAX);
+	for (uint32_t i = 0; i < r->contents.layer_count && !d->err; i++) {
+		l = get_layer(r->file, d, FILE_SIZE_MAX, &r->layer_runs);
+		if (!l.place.has_crc || l.run_count == 0 || l.place.sequence >= newer)
+			dec_fail(d);
+		newer = l.place.sequence;
+		buf_add(&r->layers, &l, sizeof(l));
+	}
 }
 
 static void get_inode(struct backup_reader *r, struct dec *d)
@@ -506,6 +551,25 @@ static int no_memory(const struct backup_reader *r, struct msg *m)
 	return msg_set(m, ERR_NOMEM, "%s: %s", r->file->name, err_text(ERR_NOMEM));
 }
 
+static int link_layers(struct backup_reader *r, struct msg *m)
+{
+	const struct fs_tree_run *runs = (void *)r->layer_runs.data;
+	struct backup_layer *layers = (void *)r->layers.data;
+
+	if (r->contents.layer_count == 0)
+		return 0;
+	if (!buf_ok(&r->layers) || !buf_ok(&r->layer_runs))
+		return no_memory(r, m);
+	for (uint32_t i = 0; i < r->contents.layer_count; i++) {
+		layers[i].runs = runs;
+		runs += layers[i].run_count;
+	}
+	r->contents.layers = layers;
+	if (backup__merge_begin(&r->merge, &r->e, layers, r->contents.layer_count))
+		return no_memory(r, m);
+	return backup__merge_covers(&r->merge) ? 0 : bad_entry(r, m);
+}
+
 int backup__take_inode(struct backup_reader *r, struct slice inode, struct msg *m)
 {
 	struct dec d;
@@ -514,11 +578,13 @@ int backup__take_inode(struct backup_reader *r, struct slice inode, struct msg *
 	r->inode = inode;
 	buf_reset(&r->xattrs);
 	buf_reset(&r->runs);
+	buf_reset(&r->layers);
+	buf_reset(&r->layer_runs);
 	dec_init(&d, inode);
 	get_inode(r, &d);
 	if (!buf_ok(&r->xattrs) || !buf_ok(&r->runs))
 		return no_memory(r, m);
-	return dec_end(&d) ? bad_entry(r, m) : 0;
+	return dec_end(&d) ? bad_entry(r, m) : link_layers(r, m);
 }
 
 static int get_omission(struct backup_reader *r, struct dec *d, struct msg *m)
@@ -558,6 +624,7 @@ static int get_entry(struct backup_reader *r, struct slice record, struct msg *m
 	if (d.err || !follow(r, e.depth, e.name) || (e.depth == 0 && !S_ISDIR(e.attr.mode)))
 		return bad_entry(r, m);
 	r->e = e;
+	r->contents = (struct backup_contents){0};
 	if (buf_reserve(&r->path, 1) || !buf_ok(&r->path))
 		return no_memory(r, m);
 	r->path.data[r->path.len] = 0;
@@ -593,4 +660,7 @@ void backup__reader_release(struct backup_reader *r)
 	buf_release(&r->path);
 	buf_release(&r->xattrs);
 	buf_release(&r->runs);
+	buf_release(&r->layers);
+	buf_release(&r->layer_runs);
+	buf_release(&r->merge.memory);
 }

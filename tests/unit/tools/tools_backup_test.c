@@ -3,6 +3,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/u64.h"
 #include "tests/lib/tree_case.h"
 #include "tools/backup/backup_internal.h"
 
@@ -207,7 +208,7 @@ FSC_CASE(a_file_does_not_pass_for_the_lost_manifest)
 	r.file = &f;
 	for (int i = 0; i < 2; i++)
 		CHECK_OK(backup__next(&r, &end, &why));
-	t.manifest_at = r.place.offset;
+	t.manifest_at = r.contents.place.offset;
 	t.records_len = f.records_end - f.manifest_at;
 	CHECK_OK(backup__crc(&f, 0, t.manifest_at, &progress, &t.archive_crc, &why));
 	CHECK_OK(backup__crc(&f, f.manifest_at, f.records_end, &progress, &t.manifest_crc, &why));
@@ -562,6 +563,157 @@ FSC_CASE(a_restore_notices_damage_that_follows_its_check)
 	close_all(f, 2);
 }
 
+/* ---- layers ---- */
+
+#define IMAGE_SIZE (34u * BLOCK_SIZE)
+#define NIGHTS	   12u
+
+static struct backup_job blocks_job(struct fsx_mount *m, fs_ino top, const struct backup_file *base)
+{
+	static uint64_t snapshots;
+
+	return (struct backup_job){.fs = m->fs,
+				   .top = top,
+				   .base = base,
+				   .head = {.snapshot = ++snapshots, .stamp = m->x->version}};
+}
+
+/* Makes f[@n], and returns the bytes of its data. */
+static uint64_t backup_blocks(struct fsx_mount *m, fs_ino top, struct backup_file *f, unsigned n)
+{
+	static const char *const names[NIGHTS] = {"0", "1", "2", "3", "4",  "5",
+						  "6", "7", "8", "9", "10", "11"};
+
+	CHECK_OK(try_backup(blocks_job(m, top, n ? &f[n - 1] : NULL), names[n], &f[n]));
+	return f[n].head.stored_bytes;
+}
+
+static void scribble(struct fsx_mount *m, fs_ino ino, uint64_t offset, uint64_t len)
+{
+	struct fs_file *f = fsc_open(m, ino, FS_O_WRITE);
+	static uint64_t words[BLOCK_SIZE / 8];
+
+	for (uint64_t at = 0; at < len; at += BLOCK_SIZE) {
+		for (size_t i = 0; i < BLOCK_SIZE / 8; i++)
+			words[i] = fsx_random(m->x);
+		fsc_write(f, offset + at, slice_of(words, u64_min(len - at, BLOCK_SIZE)));
+	}
+	fs_file_close(f);
+}
+
+static void resize(struct fsx_mount *m, fs_ino ino, uint64_t size)
+{
+	CHECK_OK(fs_setattr(m->fs, ino, FS_SET_SIZE, &(struct fs_attr){.size = size}, NULL));
+}
+
+static fs_ino plant_image(struct fsx_mount *m, fs_ino top)
+{
+	fs_ino image = fsc_file(m, top, "image", "");
+
+	scribble(m, image, 0, IMAGE_SIZE);
+	CHECK_OK(fsc_link(m, image, top, "link"));
+	return image;
+}
+
+FSC_CASE(a_layer_has_only_the_changed_blocks)
+{
+	fs_ino top = fsc_mkdir(m, ROOT, "tree"), image = plant_image(m, top);
+	struct backup_file f[6];
+
+	CHECK_INT_EQ(backup_blocks(m, top, f, 0), IMAGE_SIZE);
+	change_secretly(m, image);
+	CHECK_INT_EQ(backup_blocks(m, top, f, 1), BLOCK_SIZE);
+	CHECK_INT_EQ(backup_blocks(m, top, f, 2), 0);
+	resize(m, image, IMAGE_SIZE - BLOCK_SIZE + 10);
+	CHECK_INT_EQ(backup_blocks(m, top, f, 3), 10);
+	resize(m, image, IMAGE_SIZE); /* the full backup has other bytes there */
+	CHECK_INT_EQ(backup_blocks(m, top, f, 4), BLOCK_SIZE);
+	expect_restores(m, top, f, 5);
+
+	f[5] = backup(m, top, "without layers", &f[4]);
+	CHECK_INT_EQ(f[5].head.stored_bytes, IMAGE_SIZE);
+	CHECK_INT_EQ(f[5].format, BACKUP_FORMAT);
+	expect_restores(m, top, f, 6);
+	close_all(f, 6);
+}
+
+static void change_at_random(struct fsx_mount *m, fs_ino ino)
+{
+	uint64_t offset = fsx_random(m->x) % (IMAGE_SIZE + BLOCK_SIZE);
+	uint64_t len = 1 + fsx_random(m->x) % (4 * BLOCK_SIZE), dice = fsx_random(m->x) % 16;
+	struct fs_file *f = fsc_open(m, ino, FS_O_WRITE);
+
+	if (dice < 4)
+		CHECK_OK(fs_fallocate(f, FS_FALLOC_PUNCH_HOLE | FS_FALLOC_KEEP_SIZE, offset, len,
+				      NULL));
+	else if (dice < 8)
+		resize(m, ino, IMAGE_SIZE - 2 * BLOCK_SIZE + len);
+	else if (dice == 8)
+		resize(m, ino, offset);
+	else
+		scribble(m, ino, dice == 9 ? STRIPE_SIZE - len / 2 : offset, len);
+	fs_file_close(f);
+}
+
+static void back_up_random_nights(struct fsx_mount *m)
+{
+	fs_ino top = fsc_mkdir(m, ROOT, "tree");
+	const fs_ino files[] = {plant_image(m, top), fsc_file(m, top, "sparse", "")};
+	struct backup_file f[NIGHTS];
+
+	for (unsigned n = 0; n < NIGHTS; n++) {
+		for (uint64_t left = fsx_random(m->x) % 8; left > 0; left--)
+			change_at_random(m, files[fsx_random(m->x) % 2]);
+		(void)backup_blocks(m, top, f, n);
+		expect_restores(m, top, f, n + 1);
+	}
+	close_all(f, NIGHTS);
+}
+
+static void layers_restore_each_state_of_random_histories(void)
+{
+	for (uint64_t seed = 1; seed <= 6; seed++)
+		fsc_run_on(fsx_new(4, seed), back_up_random_nights);
+}
+
+FSC_CASE(a_layer_needs_a_base_of_an_earlier_snapshot)
+{
+	fs_ino top = fsc_mkdir(m, ROOT, "tree"), image = plant_image(m, top);
+	struct backup_file f[4] = {backup(m, top, "without a stamp", NULL)};
+	struct backup_job earlier = blocks_job(m, top, &f[2]);
+
+	change_secretly(m, image);
+	CHECK_INT_EQ(backup_blocks(m, top, f, 1), IMAGE_SIZE);
+	change_secretly(m, image);
+	CHECK_INT_EQ(backup_blocks(m, top, f, 2), BLOCK_SIZE);
+	change_secretly(m, image);
+	earlier.head.stamp = m->x->version;
+	CHECK_OK(try_backup(earlier, "earlier", &f[3]));
+	CHECK_INT_EQ(f[3].head.stored_bytes, IMAGE_SIZE);
+	close_all(f, 4);
+}
+
+FSC_CASE(a_damaged_layer_costs_its_file_until_it_is_replaced)
+{
+	fs_ino top = fsc_mkdir(m, ROOT, "tree"), image = plant_image(m, top);
+	struct backup_file f[4];
+
+	for (unsigned n = 0; n < 4; n++) {
+		scribble(m, image, n % 2 * BLOCK_SIZE, 1);
+		(void)backup_blocks(m, top, f, n);
+	}
+	CHECK_OK(backup_verify(f, 4, &progress, &why));
+	CHECK_INT_EQ(pwrite(f[1].fd, "damage", 6, BLOCK_SIZE / 2), 6);
+	CHECK_ERR(restore(m, f, 3, "link", "late"), ERR_CORRUPT);
+	CHECK_CONTAINS(why.text, "1 changed or became unreadable");
+	f[1].state = BACKUP_UNCHECKED;
+	CHECK_OK(restore(m, f, 3, "", "early"));
+	CHECK_STR_EQ(named.text, "1:image 1:link ");
+	CHECK_OK(restore(m, f, 4, "", "replaced"));
+	tc_expect_same(m, top, fsc_ino(m, ROOT, "replaced"));
+	close_all(f, 4);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_chain_restores_each_of_its_states),
 	CHECK_TEST(a_wrong_order_is_refused),
@@ -579,5 +731,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST(decompression_goes_on_behind_damage),
 	CHECK_TEST(a_reader_seeks_by_the_locators),
 	CHECK_TEST(a_restore_notices_damage_that_follows_its_check),
+	CHECK_TEST(a_layer_has_only_the_changed_blocks),
+	CHECK_TEST(layers_restore_each_state_of_random_histories),
+	CHECK_TEST(a_layer_needs_a_base_of_an_earlier_snapshot),
+	CHECK_TEST(a_damaged_layer_costs_its_file_until_it_is_replaced),
 };
 CHECK_MAIN(tests)

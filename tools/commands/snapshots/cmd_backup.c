@@ -7,6 +7,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/mono_clock.h"
+#include "kv/snapshot_stamp.h"
 #include "kv/snapshots.h"
 #include "observe/health/status_size.h"
 #include "tools/backup/archive_files.h"
@@ -21,7 +22,7 @@
 
 static const char backup_help[] =
 	"usage: paxfs backup FILE|- [--base EARLIER_FILE] [--snapshot NAME]\n"
-	"                    [--path DIR] [--compress gzip|zstd]\n"
+	"                    [--path DIR] [--compress gzip|zstd] [--blocks]\n"
 	"       paxfs backup --verify FILE [INCREMENTAL...]\n\n"
 	"Writes all files of the store, as they are at one moment, to a new archive or to\n"
 	"standard output. Any tar unpacks a full backup. See also paxfs restore.\n"
@@ -44,7 +45,7 @@ struct backup_args {
 	uint32_t word_count;
 	struct mounted_path found;  /* of `into`, or of the `path` of a backup */
 	char key[BACKUP_PATH_SIZE]; /* `path`, as "a/b" */
-	bool verify, quiet, shows, skips;
+	bool verify, quiet, shows, skips, blocks;
 	json_t *damaged;	   /* the files that a restore has left out; or NULL */
 	struct backup_file *files; /* that are read */
 	uint32_t count;
@@ -122,6 +123,7 @@ static json_t *describe_json(const struct backup_file *f)
 	json_put_text(o, "path", path);
 	json_object_set_new(o, "compression", json_pack("s?", f->compression));
 	json_object_set_new(o, "omissions", json_integer((json_int_t)h->omissions));
+	json_object_set_new(o, "blocks", json_boolean(h->snapshot));
 	return o;
 }
 
@@ -368,9 +370,12 @@ static int write_archive(const struct backup_args *a, struct cli_session *s,
 	memcpy(j->head.store, kv_client_layout(s->client)->cluster, sizeof(j->head.store));
 	j->head.cluster_number = KV_CLUSTER_NUMBER(snap->id);
 	j->head.time_ns = snap->time_ns;
+	j->head.snapshot = a->blocks ? snap->id : 0;
 	kv_pinned_init(&pinned, s->client, snap->id);
 	fs_backend_pinned(&backend, &pinned, loop_env(s->loop), loop_fibers(s->loop));
 	err = fs_open(&backend, &(struct fs_options){.observer = true}, &j->fs, m);
+	if (!err && a->blocks)
+		err = kv_snap_stamp(s->client, snap, &j->head.stamp, m);
 	if (!err && a->path)
 		err = find_top(&a->found, j, m);
 	if (!err)
@@ -466,6 +471,11 @@ static int run_backup(struct cli_session *s, void *ctx)
 	if (a->base && !j.head.base)
 		cli_error(0, "a rescue lies between %s and this backup, which is therefore a full one",
 			  a->base);
+	else if (a->base && a->blocks && j.head.stored_files > 0 &&
+		 !backup_adds_layers(&j.head, &a->files->head))
+		cli_error(0, "this backup has each changed file as a whole, because %s %s", a->base,
+			  a->files->head.snapshot ? "is not of an earlier snapshot"
+						  : "was made without --blocks");
 	made.head = j.head;
 	made.size = j.size;
 	if (a->o.json)
@@ -598,6 +608,10 @@ static int parse(struct backup_args *a, int argc, char **argv, const char *help)
 	const struct cli_option options[] = {
 		{"-b, --base FILE", "store only the contents that changed since this backup",
 		 .text = &a->base, .offers = "@files", .commands = "backup"},
+		{"--blocks",
+		 "store only the changed blocks of large files; use it\n"
+		 "for the base, too. tar cannot restore such files",
+		 .set = &a->blocks, .commands = "backup"},
 		{"-s, --snapshot NAME", "read this snapshot, and not a temporary one",
 		 .text = &a->snapshot, .offers = "@snapshots", .commands = "backup"},
 		{"--path DIR", "only this directory: a path inside a mount, or a key",
@@ -667,9 +681,9 @@ static int backup(struct backup_args *a, const char *const *words, uint32_t coun
 	struct msg m = {""};
 	int err = 0;
 
-	if (a->verify && (a->base || a->snapshot || a->path || a->compression))
+	if (a->verify && (a->base || a->snapshot || a->path || a->compression || a->blocks))
 		return cli_usage("backup",
-				 "--verify takes no --base, --snapshot, --path or --compress");
+				 "--verify takes no --base, --blocks, --snapshot, --path or --compress");
 	if (a->compression && !is_method(a->compression))
 		return cli_usage("backup", "--compress takes gzip or zstd, not \"%s\"", a->compression);
 	if (a->verify) {

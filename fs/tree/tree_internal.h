@@ -12,6 +12,7 @@ struct tree_crew {
 	struct fiber_group jobs;
 	bool changing; /* the tree is live: an inode that has gone is no failure, and has mode 0 */
 	bool tolerant;
+	const struct tree_scope *scope; /* or NULL */
 	size_t xattr_bytes; /* that the items of a walk hold */
 	int err; /* the first one; jobs do no more work then */
 	struct msg m;

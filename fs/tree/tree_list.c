@@ -3,6 +3,7 @@
 
 #include "fs/names/spread.h"
 #include "fs/tree/tree_internal.h"
+#include "fs/tree/tree_scope.h"
 
 #define COOKIE_AFTER_DOTS 2u
 #define READERS_MAX	  8u /* of inodes that lie in other groups than their names */
@@ -169,7 +170,9 @@ static void read_names(void *arg)
 	size_t unknown = 0;
 	int err = l->crew->err;
 
-	if (!err && l->dir && l->crew->tolerant)
+	if (!err && l->dir && tree__scope_prunes(l->crew->scope, l->dir))
+		err = tree__scope_list(l->crew->scope, l->crew->fs, l->dir, add_child, l);
+	else if (!err && l->dir && l->crew->tolerant)
 		err = fs__readdir_tolerant(l->crew->fs, l->dir, add_child, l);
 	else if (!err && l->dir)
 		err = fs_readdir(l->crew->fs, l->dir, COOKIE_AFTER_DOTS, true, add_child, l);

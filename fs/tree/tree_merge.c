@@ -36,6 +36,7 @@ struct known { /* a walk gives the details of a file with its first name only */
 
 struct side {
 	struct fs_tree_walk *walk;
+	const struct tree_scope *scope;
 	const uint8_t *key;
 	const struct fs_tree_entry *e; /* NULL: the end */
 	struct tree_state state;
@@ -124,6 +125,7 @@ static int side_begin(struct side *s, struct fs *fs, fs_ino top, bool changing, 
 		return 0;
 	s->walk = fs_tree_walk_new(fs, top, no_data, NULL);
 	s->walk->crew.changing = changing;
+	s->walk->crew.scope = s->scope;
 	return advance(s, m);
 }
 
@@ -165,18 +167,18 @@ static int step(struct side *old, struct side *new, tree_meet_fn *fn, void *ctx,
 	return err || order < 0 ? err : advance(new, m);
 }
 
-int tree__merge(const struct fs_tree_pair *p, fs_ino old_top, fs_ino new_top, tree_meet_fn *fn,
-		void *ctx, struct msg *m)
+int tree__merge(const struct fs_tree_pair *p, struct tree_tops tops, tree_meet_fn *fn, void *ctx,
+		struct msg *m)
 {
 	uint8_t key[KEY_BYTES]; /* random, so that nobody can hide a change behind an equal digest */
-	struct side old = {.key = key}, new = {.key = key};
+	struct side old = {.scope = tops.scope, .key = key}, new = old;
 	int err;
 
 	le64_put(key, env_random(p->old->b.env));
 	le64_put(key + 8, env_random(p->old->b.env));
-	err = side_begin(&old, p->old, old_top, false, m);
+	err = side_begin(&old, p->old, tops.old, false, m);
 	if (!err)
-		err = side_begin(&new, p->new, new_top, p->new_is_live, m);
+		err = side_begin(&new, p->new, tops.new, p->new_is_live, m);
 	for (uint64_t done = 1; !err && (old.e || new.e); done++) {
 		err = step(&old, &new, fn, ctx, m);
 		if (p->progress)

@@ -21,9 +21,14 @@ struct tree_meeting { /* borrowed for the call */
 };
 typedef int tree_meet_fn(void *ctx, const struct tree_meeting *x); /* may block */
 
-/* Calls @fn for each path that either tree has. A top of 0: there is no such tree. */
-int tree__merge(const struct fs_tree_pair *p, fs_ino old_top, fs_ino new_top, tree_meet_fn *fn,
-		void *ctx, struct msg *m);
+struct tree_tops {
+	fs_ino old, new;		/* 0: there is no such tree */
+	const struct tree_scope *scope; /* NULL: all names */
+};
+
+/* Calls @fn for each path that either tree has. */
+int tree__merge(const struct fs_tree_pair *p, struct tree_tops tops, tree_meet_fn *fn, void *ctx,
+		struct msg *m);
 
 enum tree_verdict { TREE_SAME, TREE_OTHER_ATTRIBUTES, TREE_OTHER_CONTENTS };
 /* Entries and times of directories do not count. */

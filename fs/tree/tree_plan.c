@@ -129,7 +129,7 @@ int tree__plan(struct tree_plan *plan, const struct fs_tree_pair *p, fs_ino old_
 	       struct msg *m)
 {
 	struct planner pl = {.pair = p, .plan = plan};
-	int err = tree__merge(p, old_top, new_top, meet, &pl, m);
+	int err = tree__merge(p, (struct tree_tops){old_top, new_top, NULL}, meet, &pl, m);
 
 	buf_release(&pl.levels);
 	return err;

@@ -1,6 +1,7 @@
 /* Diffs and restores. A second store with a copy of the first one's records is the snapshot. */
 #include <stdio.h>
 
+#include "base/bytes.h"
 #include "fs/rights/acl.h"
 #include "fs/tree/fs_tree.h"
 #include "fs/tree/fs_tree_compare.h"
@@ -348,6 +349,218 @@ FSC_CASE(files_that_stay_are_not_locked)
 	CHECK_INT_EQ(locks_of_one_change(m, "b", 600), few);
 }
 
+/* ---- the scope of a diff ---- */
+
+struct two {
+	struct story *old, *new;
+	struct buf lines;
+	uint64_t met;
+	unsigned full_searches;
+	int refusal;
+};
+
+static int list_changes(void *ctx, fs_tree_key_fn *fn, void *arg)
+{
+	struct two *t = ctx;
+	struct fsx_rec *a = RB_MIN(fsx_tree, &t->old->records.tree);
+	struct fsx_rec *b = RB_MIN(fsx_tree, &t->new->records.tree);
+	int err = 0;
+
+	while (!err && a && b) { /* both end with meta's keys */
+		int order = slice_cmp(buf_slice(&a->key), buf_slice(&b->key));
+
+		if (order || !slice_eq(buf_slice(&a->value), buf_slice(&b->value)))
+			err = fn(arg, buf_slice(order < 0 ? &a->key : &b->key), (struct slice){0});
+		a = order <= 0 ? RB_NEXT(fsx_tree, NULL, a) : a;
+		b = order >= 0 ? RB_NEXT(fsx_tree, NULL, b) : b;
+	}
+	return err;
+}
+
+static int list_names(void *ctx, const struct fs_tree_search *q, fs_tree_key_fn *fn, void *arg)
+{
+	struct two *t = ctx;
+	int err = t->refusal ? t->refusal : fiber_sleep(1);
+	struct fsx_rec *r;
+
+	t->full_searches += q->to - q->from > 1;
+	RB_FOREACH(r, fsx_tree, &t->new->records.tree) {
+		struct fs_key_parts p;
+
+		if (!fs__key_parse(buf_slice(&r->key), &p) || p.kind != FS_KIND_DENTRY ||
+		    p.place < q->from || p.place >= q->to)
+			continue;
+		for (uint32_t i = 0; i < q->count && !err; i++)
+			if (q->inodes[i] == le64_get(r->value.data))
+				err = fn(arg, buf_slice(&r->key), buf_slice(&r->value));
+	}
+	return err;
+}
+
+static void add_line(void *ctx, const struct fs_view_change *c)
+{
+	struct msg line = {""};
+
+	note(&line, c);
+	buf_add_slice(&((struct two *)ctx)->lines, slice_str(line.text));
+}
+
+static void count_entry(void *ctx, enum fs_tree_phase phase, uint64_t done, uint64_t total)
+{
+	(void)phase, (void)total;
+	((struct two *)ctx)->met = done;
+}
+
+/* @want may be NULL. */
+static void expect_as_full_walk(struct two *t, const char *path, const char *want)
+{
+	static const struct fs_tree_index index = {list_changes, list_names, 2};
+	struct fs_tree_pair p = {.old = t->old->frozen.fs,
+				 .new = t->new->frozen.fs,
+				 .root = ROOT,
+				 .path = path,
+				 .change = add_line,
+				 .progress = count_entry,
+				 .ctx = t};
+	int err = fs_tree_diff(&p, NULL);
+	size_t second = t->lines.len + 1;
+
+	CHECK_TRUE(!err || err == ERR_NOT_FOUND);
+	buf_add_u8(&t->lines, 0);
+	p.index = &index;
+	CHECK_INT_EQ(fs_tree_diff(&p, NULL), err);
+	buf_add_u8(&t->lines, 0);
+	CHECK_STR_EQ((char *)t->lines.data + second, (char *)t->lines.data);
+	if (want)
+		CHECK_STR_EQ((char *)t->lines.data, want);
+	buf_release(&t->lines);
+}
+
+/* Compares @s with the present state, and moves @s on to that state. */
+static struct two next_diff(struct story *s, int refusal, const char *want)
+{
+	struct story now = {.m = s->m};
+	struct two t = {s, &now, .refusal = refusal};
+
+	freeze(&now);
+	expect_as_full_walk(&t, "", want);
+	end(&now);
+	end(s);
+	freeze(s);
+	t.new = NULL;
+	return t;
+}
+
+FSC_CASE(a_diff_of_snapshots_visits_only_changed_names)
+{
+	struct story s = {.m = m, .top = tc_plant(m, "t", 300)};
+	char path[32];
+	struct two t;
+
+	freeze(&s);
+	set(&s, "t/big", FS_SET_ATIME, (struct fs_attr){.atime_ns = 5});
+	CHECK_INT_EQ(next_diff(&s, 0, "").met, 1);
+	overwrite_keeping_time(&s, "t/many/f1", 0, "x");
+	t = next_diff(&s, 0, "M t/many/f1;");
+	CHECK_TRUE(t.met == 4 && t.full_searches == 0);
+	set(&s, "t/tool", FS_SET_UID, (struct fs_attr){.uid = 1});
+	t = next_diff(&s, 0, "M t/acl/second;M t/many/third;M t/tool;");
+	CHECK_TRUE(t.met == 7 && t.full_searches == 1);
+	set(&s, "t/plain", FS_SET_UID, (struct fs_attr){.uid = 1});
+	CHECK_TRUE(next_diff(&s, ERR_UNSUPPORTED, "M t/plain;").met > 300);
+	for (unsigned i = 0; i < 200; i++) { /* more than one request lists */
+		snprintf(path, sizeof(path), "t/many/f%u", i);
+		set(&s, path, FS_SET_UID, (struct fs_attr){.uid = 1});
+	}
+	CHECK_INT_EQ(next_diff(&s, 0, NULL).met, 203);
+	CHECK_OK(fsc_rename(m, s.top, "many", s.top, "a", 0));
+	CHECK_OK(fsc_rename(m, s.top, "acl", s.top, "z", 0));
+	CHECK_INT_EQ(next_diff(&s, 0, "R t/many t/a/;R t/acl t/z/;").met, 6);
+	end(&s);
+}
+
+static const char *random_name(struct fsx_mount *m)
+{
+	static const char *const names[] = {"a", "b", "c", "a.b", "d"};
+
+	return names[fsx_random(m->x) % 5];
+}
+
+static fs_ino random_dir(struct fsx_mount *m)
+{
+	fs_ino dir = ROOT;
+
+	for (uint64_t left = fsx_random(m->x) % 10; left > 0; left--) {
+		fs_ino below = fsc_ino(m, dir, random_name(m));
+
+		dir = below && S_ISDIR(fsc_attr(m, below).mode) ? below : dir;
+	}
+	return dir;
+}
+
+static void change_inode(struct fsx_mount *m, fs_ino ino)
+{
+	static const unsigned fields[] = {FS_SET_UID, FS_SET_MTIME, FS_SET_ATIME, FS_SET_SIZE};
+	uint8_t n = fsx_random(m->x) % 3, dice = fsx_random(m->x) % 7;
+	struct fs_attr a = {.uid = n, .size = n, .mtime_ns = n, .atime_ns = n};
+
+	if (dice < 4)
+		(void)fs_setattr(m->fs, ino, fields[dice], &a, NULL);
+	else if (dice == 4)
+		(void)fs_removexattr(m->fs, ino, slice_str("user.a"));
+	else
+		(void)fs_setxattr(m->fs, ino, slice_str("user.a"), slice_of(&n, 1), 0);
+}
+
+/* Many calls fail, as a rename into the directory itself does. */
+static void change_at_random(struct fsx_mount *m)
+{
+	fs_ino dir = random_dir(m), to = random_dir(m);
+	const char *name = random_name(m), *other = random_name(m);
+	fs_ino ino = fsc_ino(m, dir, name);
+	uint64_t dice = fsx_random(m->x) % 12;
+
+	if (!ino && dice < 5)
+		(void)fsc_mkdir(m, dir, name);
+	else if (!ino && dice < 8)
+		(void)fsc_file(m, dir, name, other);
+	else if (!ino && dice == 8)
+		CHECK_OK(fs_symlink(m->fs, &fsc_cred, dir, slice_str(name), slice_str(other), NULL));
+	else if (!ino || dice < 3)
+		change_inode(m, ino ? ino : dir);
+	else if (dice < 8)
+		(void)fsc_rename(m, dir, name, to, other, dice == 3 ? FS_RENAME_EXCHANGE : 0);
+	else if (dice < 11)
+		(void)fsc_link(m, ino, to, other);
+	else if (fsc_unlink(m, dir, name) != 0)
+		(void)fsc_rmdir(m, dir, name);
+}
+
+static void compare_random_states(struct fsx_mount *m)
+{
+	static const char *const paths[] = {"", "a", "b", "a/a"};
+	static struct story states[6];
+
+	for (unsigned n = 0; n < 6; n++) {
+		m->fs->o.spread_all = fsx_random(m->x) % 3 == 0;
+		for (uint64_t left = n ? 1 + fsx_random(m->x) % 12 : 200; left > 0; left--)
+			change_at_random(m);
+		states[n] = (struct story){.m = m};
+		freeze(&states[n]);
+	}
+	for (unsigned i = 0; i < 6 * 6 * 4; i++)
+		expect_as_full_walk(&(struct two){.old = &states[i % 6], .new = &states[i / 6 % 6]},
+				    paths[i / 36], NULL);
+	for (unsigned n = 0; n < 6; n++)
+		end(&states[n]);
+}
+
+static void a_scope_never_changes_a_diff_of_random_histories(void)
+{
+	for (uint64_t seed = 1; seed <= 20; seed++)
+		fsc_run_on(fsx_new(4, seed), compare_random_states);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_diff_trusts_no_times),
 	CHECK_TEST(a_renamed_directory_is_one_change),
@@ -359,5 +572,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_check_of_many_requests_skips_none),
 	CHECK_TEST(a_name_that_came_and_went_is_a_conflict),
 	CHECK_TEST(files_that_stay_are_not_locked),
+	CHECK_TEST(a_diff_of_snapshots_visits_only_changed_names),
+	CHECK_TEST(a_scope_never_changes_a_diff_of_random_histories),
 };
 CHECK_MAIN(tests)

@@ -3,12 +3,15 @@
 
 #include <inttypes.h>
 
+#include "base/bytes.h"
 #include "base/err.h"
+#include "kv/changes.h"
 #include "tools/output/change_out.h"
 #include "tools/output/json_out.h"
 
 #define PROGRESS_FIRST_NS NS_PER_S
 #define PROGRESS_NS	  (200 * NS_PER_MS)
+#define WALK_ENTRIES_MAX  2000u
 
 void snapshot_trees_progress(struct snapshot_trees *t, const char *doing, uint64_t done,
 			     uint64_t total)
@@ -50,6 +53,57 @@ static void on_change(void *ctx, const struct fs_view_change *c)
 	else
 		change_print(stdout, c);
 }
+
+static int give_page(const struct kv_pager *p, fs_tree_key_fn *fn, void *arg)
+{
+	int err = 0;
+
+	for (uint32_t i = 0; i < p->count && !err; i++)
+		err = fn(arg, p->items[i].key, p->items[i].value);
+	return err;
+}
+
+static int ask_changes(void *ctx, fs_tree_key_fn *fn, void *arg)
+{
+	struct snapshot_trees *t = ctx;
+	struct kv_pager p;
+	int err = 0;
+
+	kv_pager_init(&p, t->s->client, (struct slice){0}, (struct slice){0});
+	p.keys_only = true;
+	p.skipped_kinds = KV_KINDS_OF_SITE | KV_KIND_BIT(FS_KIND_BLOCK) |
+			  KV_KIND_BIT(FS_KIND_STRIPES) | KV_KIND_BIT(FS_KIND_REAP);
+	while (!err && !p.done) {
+		err = kv_changes_next(&p, t->old.pinned.id, t->new.pinned.id);
+		if (!err)
+			err = give_page(&p, fn, arg);
+		snapshot_trees_progress(t, "looking for changes", p.visited, 0);
+	}
+	kv_pager_release(&p);
+	return err;
+}
+
+static int ask_names(void *ctx, const struct fs_tree_search *q, fs_tree_key_fn *fn, void *arg)
+{
+	int err = q->count > KV_NAMES_INODES_MAX ? ERR_LIMIT : 0;
+	struct snapshot_trees *t = ctx;
+	uint8_t from[2], to[2];
+	struct kv_pager p;
+
+	be16_put(from, (uint16_t)q->from);
+	be16_put(to, (uint16_t)q->to);
+	kv_pager_init(&p, t->s->client, slice_of(from, sizeof(from)), slice_of(to, sizeof(to)));
+	while (!err && !p.done) {
+		err = kv_names_next(&p, t->new.pinned.id, q->inodes, q->count);
+		if (!err)
+			err = give_page(&p, fn, arg);
+		snapshot_trees_progress(t, "looking for names", p.visited, 0);
+	}
+	kv_pager_release(&p);
+	return err;
+}
+
+static const struct fs_tree_index nodes_index = {ask_changes, ask_names, WALK_ENTRIES_MAX};
 
 /* An observer leaves access times alone. */
 static int open_live(struct cli_session *s, struct fs **out)
@@ -93,6 +147,7 @@ int snapshot_trees_open(struct snapshot_trees *t, struct cli_session *s, const c
 					.new_is_live = !new_name,
 					.root = a->root,
 					.path = a->key,
+					.index = new_name ? &nodes_index : NULL,
 					.change = on_change,
 					.progress = on_progress,
 					.ctx = t};

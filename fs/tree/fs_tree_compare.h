@@ -30,6 +30,7 @@ struct fs_tree_pair {
 	struct fs *old;	  /* a snapshot */
 	struct fs *new;	  /* a snapshot, a view, or the live tree */
 	bool new_is_live; /* it changes meanwhile: an entry that vanishes counts as absent */
+	bool forked;	  /* their cluster numbers differ, so data versions may have recurred */
 	fs_ino root;	  /* a directory that both have */
 	const char *path; /* only this is looked at */
 

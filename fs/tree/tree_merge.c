@@ -113,6 +113,7 @@ static int advance(struct side *s, struct msg *m)
 				       .data_id = a->data_id,
 				       .data_version = a->data_version,
 				       .mtime_ns = a->mtime_ns,
+				       .ctime_ns = a->ctime_ns,
 				       .digest = digest_of(s)};
 	buf_resize(&s->dirs, above);
 	buf_add_be64(&s->dirs, a->ino);
@@ -260,7 +261,8 @@ int tree__judge(const struct fs_tree_pair *p, const struct tree_state *old,
 	if (same && S_ISREG(old->mode)) {
 		same = old->size == new->size;
 		if (same && old->size > 0 &&
-		    (old->data_id != new->data_id || old->data_version != new->data_version)) {
+		    (old->data_id != new->data_id || old->data_version != new->data_version ||
+		     (p->forked && old->ctime_ns != new->ctime_ns))) {
 			same = false;
 			err = same_time ? same_bytes(p, old, new, &same) : 0;
 		}

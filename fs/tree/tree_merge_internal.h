@@ -9,7 +9,7 @@ struct tree_state { /* of one name */
 	fs_ino ino, parent;
 	uint32_t mode, nlink;
 	uint64_t size, data_id, data_version;
-	int64_t mtime_ns;
+	int64_t mtime_ns, ctime_ns;
 	uint64_t digest; /* of mode, owner, device, target and extended attributes */
 };
 

@@ -145,13 +145,14 @@ static int take_change(void *arg, struct slice key, struct slice value)
 }
 
 /* Reading a file, or changing its names, alters only fields that a diff ignores. */
-static bool differ(struct fs_inode rec[SIDES])
+static bool differ(struct fs_inode rec[SIDES], bool forked)
 {
 	uint8_t bytes[SIDES][FS_INODE_SIZE];
 
 	rec[OLD].atime_ns = rec[NEW].atime_ns;
 	rec[OLD].atime_set = rec[NEW].atime_set;
-	rec[OLD].ctime_ns = rec[NEW].ctime_ns;
+	if (!forked)
+		rec[OLD].ctime_ns = rec[NEW].ctime_ns;
 	rec[OLD].nlink = rec[NEW].nlink;
 	for (int side = 0; side < SIDES; side++)
 		fs__inode_encode(bytes[side], &rec[side]);
@@ -169,7 +170,7 @@ static int compare_one(struct tree_scope *s, struct suspect *x, struct fs_op op[
 		if (err)
 			return err == ERR_NOT_FOUND ? 0 : err;
 	}
-	if (!x->xattrs && !differ(rec))
+	if (!x->xattrs && !differ(rec, s->pair->forked))
 		return 0;
 	if (rec[NEW].type == FS_T_DIR)
 		(void)add_dir(s, x->ino);

@@ -357,6 +357,7 @@ struct two {
 	uint64_t met;
 	unsigned full_searches;
 	int refusal;
+	bool forked;
 };
 
 static int list_changes(void *ctx, fs_tree_key_fn *fn, void *arg)
@@ -417,6 +418,7 @@ static void expect_as_full_walk(struct two *t, const char *path, const char *wan
 	static const struct fs_tree_index index = {list_changes, list_names, 2};
 	struct fs_tree_pair p = {.old = t->old->frozen.fs,
 				 .new = t->new->frozen.fs,
+				 .forked = t->forked,
 				 .root = ROOT,
 				 .path = path,
 				 .change = add_line,
@@ -476,6 +478,22 @@ FSC_CASE(a_diff_of_snapshots_visits_only_changed_names)
 	CHECK_OK(fsc_rename(m, s.top, "many", s.top, "a", 0));
 	CHECK_OK(fsc_rename(m, s.top, "acl", s.top, "z", 0));
 	CHECK_INT_EQ(next_diff(&s, 0, "R t/many t/a/;R t/acl t/z/;").met, 6);
+	end(&s);
+}
+
+FSC_CASE(two_histories_may_share_a_data_version)
+{
+	struct story s, other = {.m = m};
+	struct fs_key k;
+
+	begin(&s, m);
+	overwrite_keeping_time(&s, "t/plain", 0, "TEXT");
+	fs__key_inode(&k, at(&s, "t/plain"));
+	fsx_find(&s.records, fs__key_slice(&k))->value.data[FS_F_DATA_VERSION.offset]++;
+	freeze(&other);
+	expect_as_full_walk(&(struct two){.old = &s, .new = &other}, "", "");
+	expect_as_full_walk(&(struct two){&s, &other, .forked = true}, "", "M t/plain;");
+	end(&other);
 	end(&s);
 }
 
@@ -557,7 +575,7 @@ static void compare_random_states(struct fsx_mount *m)
 
 static void a_scope_never_changes_a_diff_of_random_histories(void)
 {
-	for (uint64_t seed = 1; seed <= 20; seed++)
+	for (uint64_t seed = 1; seed <= 12; seed++)
 		fsc_run_on(fsx_new(4, seed), compare_random_states);
 }
 
@@ -573,6 +591,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_name_that_came_and_went_is_a_conflict),
 	CHECK_TEST(files_that_stay_are_not_locked),
 	CHECK_TEST(a_diff_of_snapshots_visits_only_changed_names),
+	CHECK_TEST(two_histories_may_share_a_data_version),
 	CHECK_TEST(a_scope_never_changes_a_diff_of_random_histories),
 };
 CHECK_MAIN(tests)

@@ -151,6 +151,9 @@ int snapshot_trees_open(struct snapshot_trees *t, struct cli_session *s, const c
 					.change = on_change,
 					.progress = on_progress,
 					.ctx = t};
+	t->pair.forked =
+		KV_CLUSTER_NUMBER(t->old.pinned.id) !=
+		KV_CLUSTER_NUMBER(new_name ? t->new.pinned.id : kv_client_layout(s->client)->version);
 	return rc;
 }
 

@@ -386,14 +386,14 @@ static int write_archive(const struct backup_args *a, struct cli_session *s,
 	return err;
 }
 
-/* The archive is good even if the store cannot record it. Only admins may record one. */
+/* The archive is good even if the store cannot record it. Only admins and mirrors may record one. */
 static int commit_archive(struct backup_args *a, struct cli_session *s, const struct backup_job *j,
 			  struct msg *m)
 {
 	int err = archive_output_commit(a->output, m);
 	struct msg why;
 
-	if (err || j->top != FS_ROOT_INO || s->role < KV_ROLE_ADMIN)
+	if (err || j->top != FS_ROOT_INO || !snapshot_may_keep(s))
 		return err;
 	progress_line_clear(&a->line);
 	if (kv_snaps_record_backup(s->client, j->head.time_ns, &why) != 0)
@@ -431,12 +431,15 @@ static int write_from_temporary(struct backup_args *a, struct cli_session *s, st
 	return err;
 }
 
-static int write_from_named(struct backup_args *a, struct cli_session *s, struct backup_job *j,
-			    struct msg *m)
+static int write_from_snapshot(struct backup_args *a, struct cli_session *s, struct backup_job *j,
+			       struct msg *m)
 {
 	struct kv_snap snap;
-	int err = kv_snap_find(s->client, a->snapshot, &snap, m);
+	int err = a->snapshot ? kv_snap_find(s->client, a->snapshot, &snap, m)
+			      : snapshot_find_step(s, &snap, m);
 
+	if (!err && snap.id == 0)
+		return write_from_temporary(a, s, j, m);
 	if (!err)
 		err = write_archive(a, s, &snap, j, m);
 	return err ? err : commit_archive(a, s, j, m);
@@ -462,7 +465,7 @@ static int run_backup(struct cli_session *s, void *ctx)
 	memcpy(j.head.path, a->key, sizeof(j.head.path));
 	err = archive_output_begin(a->output, s->loop, &m);
 	if (!err)
-		err = a->snapshot ? write_from_named(a, s, &j, &m) : write_from_temporary(a, s, &j, &m);
+		err = write_from_snapshot(a, s, &j, &m);
 	archive_output_free(a->output);
 	a->output = NULL;
 	if (err)

@@ -1,5 +1,6 @@
 /* Merges the walks of two trees, and judges whether two entries are equal. */
 #include "base/bytes.h"
+#include "base/siphash.h"
 #include "base/u64.h"
 #include "fs/tree/tree_merge_internal.h"
 
@@ -72,7 +73,7 @@ static uint64_t digest_details(struct side *s)
 		add_sized(&s->bytes, e->xattrs[i].name);
 		add_sized(&s->bytes, e->xattrs[i].value);
 	}
-	return fs__siphash(s->key, s->bytes.data, s->bytes.len);
+	return siphash(s->key, s->bytes.data, s->bytes.len);
 }
 
 static uint64_t digest_of(struct side *s)

@@ -115,7 +115,7 @@ _paxfs() {
 	local:*) _paxfs_words 'up down grow status chown' ;;
 	access:*)
 		[ "$prev" = access ] && _paxfs_words 'ls grant use revoke close rotate key forget'
-		[ "$prev" = grant ] && _paxfs_words 'admin mount user node'
+		[ "$prev" = grant ] && _paxfs_words 'admin mount user mirror node'
 		;;
 	nodes:*) [ "$prev" = nodes ] && _paxfs_words 'drain replace resume forget' ;;
 	groups:*) [ "$prev" = groups ] && _paxfs_words 'add drain resume lead members discard' ;;

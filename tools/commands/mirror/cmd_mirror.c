@@ -10,14 +10,21 @@ static const char help[] =
 	"usage: paxfs mirror [status]\n"
 	"       paxfs mirror follow [--every TIME] [--keep TIME] [--rate SIZE]\n"
 	"                           [--once | --foreground] [--from ENDPOINTS] [< TOKEN]\n"
-	"       paxfs mirror verify [--repair]\n\n"
+	"       paxfs mirror verify [--repair]\n"
+	"       paxfs mirror demote [--force]\n"
+	"       paxfs mirror promote [--force [--yes]]\n"
+	"       paxfs mirror forget STANDBY\n\n"
 	"A standby is a store at a second site that follows a source in steps. Each\n"
 	"step is a snapshot that shows one moment of the source.\n\n"
 	"  status   shows this store's state, the lag, and the last error.\n"
 	"  follow   installs a service on the standby that copies what has changed.\n"
 	"           TOKEN comes from `paxfs access grant mirror NAME` at the source.\n"
 	"           Later runs remember the source and the options.\n"
-	"  verify   compares the latest step with the source. It sends checksums.\n\n";
+	"  verify   compares the latest step with the source. It sends checksums.\n"
+	"  demote   makes the source refuse writes. Once its standby is promoted,\n"
+	"           `follow` makes it a standby, and keeps unsent changes as a snapshot.\n"
+	"  promote  fetches the demoted source's last changes, and then takes writes.\n"
+	"  forget   drops the snapshots that the source keeps for a retired standby.\n\n";
 
 static const struct subcommand {
 	const char *name;
@@ -28,6 +35,9 @@ static const struct subcommand {
 	{"status", 0, CLI_CLIENT, mirror_run_status},
 	{"follow", 0, CLI_NO_CLIENT, mirror_run_follow},
 	{"verify", 0, CLI_NO_CLIENT, mirror_run_verify},
+	{"demote", 0, CLI_NO_CLIENT, mirror_run_demote},
+	{"promote", 0, CLI_NO_CLIENT, mirror_run_promote},
+	{"forget", 1, CLI_NO_CLIENT, mirror_run_forget},
 };
 
 int mirror_open(struct cli_session *s, struct mirror *mi)
@@ -54,6 +64,8 @@ static int start(struct mirror_args *a, const struct cli_line *l, const struct s
 		return rc;
 	if (a->word_count > sub->words)
 		return cli_unexpected("mirror", a->words[sub->words]);
+	if (a->word_count < sub->words)
+		return cli_usage("mirror", "name the standby, as `paxfs mirror` lists it");
 	if (a->once && (a->foreground || a->every_ns))
 		return cli_usage("mirror", "--once excludes --every and --foreground");
 	if ((a->from && !a->from[0]) || (a->key_file && !a->key_file[0]))
@@ -102,6 +114,11 @@ int cmd_mirror(int argc, char **argv)
 		 .text = &a.key_file, .offers = "@files", .verbs = "follow verify"},
 		{"--repair", "with `verify`: copy what differs, as a new step", .set = &a.repair,
 		 .verbs = "verify"},
+		{"--force",
+		 "promote without asking the other site, and perhaps\n"
+		 "without its last changes; demote without a standby",
+		 .set = &a.force, .verbs = "demote promote"},
+		{"-y, --yes", "with `promote --force`: do not ask", .set = &a.yes, .verbs = "promote"},
 		{0}};
 	struct cli_line l = {help, options, .client = &a.o, .words_max = INT_MAX};
 

@@ -12,13 +12,19 @@ struct mirror_args {
 	const char *from, *key_file;
 	uint64_t every_ns, keep_ns, rate;
 	bool has_keep, has_rate;
-	bool once, foreground, is_service, repair;
+	bool once, foreground, is_service, repair, force, yes;
 };
 
 /* For cli_run(); @ctx is the mirror_args. */
 int mirror_run_status(struct cli_session *s, void *ctx);
 int mirror_run_follow(struct cli_session *s, void *ctx);
 int mirror_run_verify(struct cli_session *s, void *ctx);
+int mirror_run_demote(struct cli_session *s, void *ctx);
+int mirror_run_promote(struct cli_session *s, void *ctx);
+int mirror_run_forget(struct cli_session *s, void *ctx);
+
+/* mirror_fail_back(), with a line on what became of unsent changes. Returns its error. */
+int mirror_turn_around(struct mirror *mi, struct msg *m);
 
 /* Fills in and connects @mi, after CLI_NO_CLIENT. The caller closes it, also after a failure. */
 int mirror_open(struct cli_session *s, struct mirror *mi);

@@ -92,7 +92,7 @@ static int check_standby(const struct follower *f, struct msg *m)
 
 	if (trial.state == KV_SITE_PROMOTING)
 		return msg_set(m, ERR_INVAL, "a promotion has begun: run `paxfs mirror promote` again");
-	if (trial.state != KV_SITE_STANDBY)
+	if (trial.state != KV_SITE_STANDBY && trial.state != KV_SITE_DEMOTED)
 		return msg_set(m, ERR_INVAL,
 			       "this store has files of its own, and a mirror would replace them: make "
 			       "a new store with `paxfs setup --standby`. A former source needs `paxfs "
@@ -108,6 +108,8 @@ static int configure(struct follower *f, struct msg *m)
 
 	if (!err)
 		err = open_link(f, m);
+	if (!err && mi->site.state == KV_SITE_DEMOTED)
+		err = mirror_turn_around(mi, m);
 	if (!err)
 		err = mirror_check_source(mi, m);
 	if (!err)

@@ -1,0 +1,300 @@
+#!/bin/bash
+# `mirror demote`, `promote` and the fail-back between two local stores. SWITCH_STRIDE=1 kills them at every request.
+# shellcheck source=tests/system/lib/mirror_lib.sh
+. "$(dirname "$0")/../lib/mirror_lib.sh"
+SEED=${SEED:-$RANDOM}
+STRIDE=${SWITCH_STRIDE:-9}
+PAGE=$(realpath "$(dirname "$0")/../../../docs/second-site.md")
+
+remove_sites() {
+	unmount_quietly "$MNT2"
+	sites_down
+	! mountpoint -q "$T/b" || umount -l "$T/b"
+	rm -rf "$T"/[abc]
+}
+end_all() {
+	remove_sites
+	cleanup
+}
+CLEANUP=end_all
+
+new_sites() { # new_sites [NODES]
+	remove_sites
+	sites_up "$@"
+	echo first >"$A/file"
+	step
+}
+restart() { site_down "$1" && site_up "$1"; } # its mount then fits its state
+step_back() { at a mirror follow --once --from "$(endpoints_of b)" "$@"; }
+force() { at "$1" mirror promote --force --yes; }
+diverged() { at "$1" snapshot ls -o json | jq -r '.snapshots[].name | select(startswith("diverged-"))'; }
+file_is() { [ "$(at "$1" get file ${3:+--at "$3"})" = "$2" ] || die "$*"; } # file_is SITE TEXT [SNAPSHOT]
+health_says() { at "$1" health --all | grep -- "$2"; }
+
+test_the_example_of_the_manual() {
+	local status=0
+	mkdir "$T/example"
+	cd "$T/example"
+	sed -n '/^## Try it/,/^## /s/^    //p' "$PAGE" >typed
+	PATH=${PAXFS%/*}:$PATH bash -e typed >said || status=$?
+	for site in a b; do "$PAXFS" local down --data $site; done
+	[ "$status $(tail -n 1 said)" = '0 hello' ]
+}
+
+test_refusals() {
+	sites_up
+	refuses 1 'no standby has a copy' at a mirror demote
+	refuses 1 'no complete copy' force b
+	refuses 1 'demote its source' at b mirror demote --force
+	step
+	refuses 1 'not demoted' at b mirror promote
+	refuses 1 'add --yes' at b mirror promote --force
+	grep 'lacks all changes since' "$T/refusal"
+	at a mirror demote
+	until_true 30 health_says a 'is demoted'
+	refuses 1 'still a standby' step_back
+	site_up c --nodes 1 --groups 1
+	refuses 1 'no mirror of them' at a mirror follow --once --from "$(endpoints_of c)"
+	step
+	mirror_is b .final
+	refuses 1 'its standby may take writes' at a mirror promote
+	force a
+	echo again >"$A/file"
+	refuses 1 'not demoted' at b mirror promote
+	step
+	site_down a
+	refuses 3 '--force promotes' at b mirror promote --timeout 2s
+	mirror_is b '.state == "standby"'
+}
+
+test_a_forgotten_standby() {
+	new_sites
+	refuses 2 'name the standby' at a mirror forget
+	refuses 1 'no standby' at a mirror forget ''
+	at a mirror forget "$(at a mirror -o json | jq -r '.standbys[0].store[:8]')"
+	until_true 30 refuses 1 'no common snapshot' at b mirror verify
+	mirror_is a '.standbys == []'
+}
+
+test_a_planned_switch_loses_no_queued_change() {
+	local inode n=0 begin
+	MOUNT_OPTIONS=cache=fsync new_sites
+	at a volume create "$A/volume" --quota 1M
+	mkdir "$A/queue"
+	inode=$(stat -c %i "$A/file")
+	while echo $((++n)) >"$A/queue/$n"; do echo $n; done >"$T/written" 2>"$T/error" &
+	until_true 60 grep -x 50 "$T/written"
+	at a mirror demote
+	wait $!
+	grep Read-only "$T/error"
+	begin=$SECONDS
+	at b mirror promote
+	[ $((SECONDS - begin)) -lt 10 ]
+	restart b
+	(cd "$B/queue" && xargs cat) <"$T/written" | cmp - "$T/written"
+	same_trees "$A" "$B"
+	[ "$(stat -c %i "$B/file")" = "$inode" ]
+	touch "$B/new"
+	[ $(($(stat -c %i "$B/new") & (1 << 32) - 1)) -gt $((1 << 26)) ]
+	until_true 30 refuses 1 quota dd if=/dev/urandom of="$B/volume/f" bs=1M count=1 oflag=append conv=notrunc
+	step_back
+	[ -z "$(diverged a)" ]
+	at a mirror verify
+}
+
+has_claims() { at a locks | grep ^claim; }
+test_a_demotion_waits_for_a_silent_mount() {
+	local n=0 mount writer
+	new_sites
+	mkdir -p "$MNT2" "$A/queue"
+	become a mount -f "$(endpoints_of a)" "$MNT2" -o cache=fsync &
+	mount=$!
+	until_true 30 test -d "$MNT2/queue"
+	while echo $((++n)) >"$MNT2/queue/$n"; do echo $n; done >"$T/written" &
+	writer=$!
+	until_true 60 has_claims
+	signal_now STOP $mount
+	at a mirror demote &
+	pass_seconds 20 # twice the timeout of a session whose claim is wanted
+	mirror_is a '.state == "demoting"' || ! kill -CONT $mount
+	kill -CONT $mount
+	wait $writer $!
+	(cd "$A/queue" && xargs cat) <"$T/written" | cmp - "$T/written"
+}
+
+test_a_second_standby_is_left_behind() {
+	new_sites
+	site_up c --nodes 1 --groups 1 --standby
+	at a mirror demote
+	start_follower c --foreground --every 1s --from "$(endpoints_of a)"
+	until_true 60 mirror_is c .final
+	at b mirror promote
+	step_back
+	refuses 1 'standby of another site' at c mirror promote
+	until_true 60 mirror_is c '.final | not'
+}
+
+test_a_demoted_source_may_be_off() {
+	new_sites
+	at a mirror demote
+	step
+	site_down a
+	at b mirror promote
+	file_is b first
+}
+
+test_a_promotion_undoes_half_a_step_and_reaps_orphans() {
+	new_sites
+	random_file "$A/orphan" 1M
+	(rm "$A/orphan" && step) 9<"$A/orphan"
+	tree_of "$A" >"$T/tree"
+	echo second >"$A/file"
+	scatter stray 40
+	cut_a_step
+	force b
+	refuses 4 . at b fsck
+	restart b
+	tree_of "$B" | diff "$T/tree" -
+	until_true 90 at b fsck
+}
+
+overwrite() { dd if=/dev/urandom of="$1" bs=32K seek="$2" count=4 conv=notrunc status=none; }
+test_a_fail_back_keeps_unsent_changes() {
+	new_sites
+	random_file "$A/large" 8M
+	step
+	force b
+	restart b
+	overwrite "$A/large" 0
+	echo unsent | tee "$A/file" >"$A/stray"
+	overwrite "$B/large" 100
+	refuses 1 'mirror demote' step_back
+	at a mirror demote
+	step_back -o json | jq -e '.bytes <= 2 * 4 * 32768 and (.compared | not)'
+	file_is a unsent "$(diverged a)"
+	at b mirror demote
+	at a mirror promote
+	until_true 30 same_trees "$A" "$B" # the first mount of a has seen both histories
+	at a snapshot create later
+	at a snapshot rm --with-older later
+	file_is a unsent "$(diverged a)"
+}
+
+# Both sites write once, so the file has one data version for two contents.
+test_a_backup_after_a_fail_back_is_right() {
+	new_sites
+	random_file "$A/large" 256K
+	step
+	force b
+	restart b
+	overwrite "$A/large" 0
+	overwrite "$B/large" 0
+	at a backup "$T/1.tar"
+	at a mirror demote
+	step_back
+	at a backup "$T/2.tar" --base "$T/1.tar"
+	tar -xOf "$T/2.tar" large | cmp - "$B/large"
+}
+
+test_a_fail_back_without_a_common_snapshot() {
+	new_sites
+	random_file "$A/large" 4M
+	step
+	force b
+	at a snapshot rm --force "$(mirror_snapshots)"
+	at a put file unsent
+	at a mirror demote
+	step_back -o json | jq -e '.compared and .bytes < 65536'
+	file_is a unsent "$(diverged a)"
+	file_is a first "$(latest_step a)"
+}
+
+test_a_needless_promotion_is_taken_back() {
+	new_sites
+	force b
+	at b put file drill
+	at b mirror demote --force
+	step -o json | jq -e '.compared | not'
+	file_is b drill "$(diverged b)"
+	at b mirror verify
+}
+
+test_a_fail_back_needs_all_nodes() {
+	new_sites 3
+	force b
+	at a put file unsent
+	kill_node_at a 3
+	at a mirror demote
+	refuses 1 'node 3 does not answer' step_back
+	site_up a
+	step_back
+	at a mirror verify
+}
+
+small_standby() {
+	remove_sites
+	mount --mkdir -t tmpfs -o size=400m b "$T/b"
+	sites_up
+	scatter old 40
+	step
+}
+fill_standby() {
+	until_true 30 leave_free 0 "$T/b"
+	until_true 60 health_says b 'CRITICAL.*full'
+}
+test_a_full_standby_between_steps_is_promoted() {
+	small_standby
+	fill_standby
+	force b
+	at b get old1/f | cmp - "$A/old1/f"
+}
+test_a_full_standby_refuses_the_undo() {
+	small_standby
+	tree_of "$A" >"$T/tree"
+	scatter old 40
+	cut_a_step
+	fill_standby
+	refuses 1 'stays a standby' force b
+	mirror_is b '.state == "standby"'
+	tree_of "$B/latest" | diff "$T/tree" -
+	leave_free 400 "$T/b"
+	until_true 60 force b
+	restart b
+	tree_of "$B" | diff "$T/tree" -
+}
+
+killed_and_repeated() { # killed_and_repeated NTH-WRITE SITE ARGUMENT...: counts `kills`
+	local status=0 real=$PAXFS
+	PAXFS=strace at "$2" -o /dev/null -e trace=write,writev -e "inject=write,writev:signal=KILL:when=$1" \
+		"$real" mirror "${@:3}" || status=$?
+	[[ $status = 0 || $status = 137 ]]
+	kills=$((kills + (status != 0)))
+	at "$2" mirror "${@:3}"
+}
+test_kills_at_any_request() {
+	local nth=$((RANDOM % STRIDE + 1)) kills=1
+	new_sites "${SWITCH_NODES:-3}"
+	for ((; kills > 0; nth += STRIDE)); do
+		echo "at write $nth"
+		kills=0
+		at a put file "planned $nth"
+		killed_and_repeated $nth a demote
+		killed_and_repeated $nth b promote
+		file_is b "planned $nth"
+		step_back
+		[ -z "$(diverged a)" ]
+
+		at b put file "unsent $nth"
+		killed_and_repeated $nth a promote --force --yes
+		at b mirror demote
+		killed_and_repeated $nth b follow --once --from "$(endpoints_of a)"
+		file_is b "planned $nth" "$(latest_step)"
+		file_is b "unsent $nth" "$(diverged b)"
+		at b snapshot rm "$(diverged b)"
+		at b mirror verify
+	done
+	note "the longest command has under $nth writes"
+	[ "$nth" -gt 50 ]
+}
+
+run_tests

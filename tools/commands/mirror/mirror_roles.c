@@ -1,0 +1,265 @@
+/* `paxfs mirror demote`, `promote` and `forget`, and the fail-back of `follow`. */
+#include <stdio.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "admin/mirror/mirror_switch.h"
+#include "base/err.h"
+#include "base/u64.h"
+#include "tools/commands/mirror/mirror_link.h"
+#include "tools/commands/monitor/top.h"
+#include "tools/output/json_out.h"
+
+#define LAST_LOOK_NS (3 * NS_PER_S) /* at a source whose last state is here; it may be off by now */
+#define LAST_STEPS   2u		    /* the first one may have begun before the demotion */
+
+struct change {
+	struct cli_session *session;
+	const struct mirror_args *args;
+	struct mirror mirror;
+};
+
+static int run_as_admin(struct cli_session *s, void *args, int (*run)(struct change *c))
+{
+	struct change c = {.session = s, .args = args};
+	int rc = mirror_open(s, &c.mirror);
+
+	if (rc == CLI_OK)
+		rc = s->role < KV_ROLE_ADMIN ? cli_lacks_role(s, "admin") : run(&c);
+	fiber_interrupt_clear();
+	mirror_close(&c.mirror);
+	return rc;
+}
+
+static int print_state(const struct change *c, const char *text)
+{
+	if (c->args->o.json)
+		return json_print(json_pack("{s:s}", "state", kv_site_state_name(c->mirror.site.state)),
+				  JSON_COMPACT);
+	puts(text);
+	return CLI_OK;
+}
+
+static struct msg moment(uint64_t time_ns)
+{
+	time_t seconds = (time_t)(time_ns / NS_PER_S);
+	struct msg m = {""};
+	struct tm tm = {0};
+
+	(void)gmtime_r(&seconds, &tm);
+	(void)strftime(m.text, sizeof(m.text), "%Y-%m-%d %H:%M:%S UTC", &tm);
+	return m;
+}
+
+/* ---- demote ---- */
+
+/* The command may have been typed at the wrong store. */
+static int check_mirrored(struct mirror *mi, struct msg *m)
+{
+	struct kv_followers all = {0};
+	int err = kv_followers_list(mi->standby, &all, m);
+	bool mirrored = false;
+
+	for (uint32_t i = 0; !err && i < all.count; i++)
+		mirrored |= all.items[i].base_time_ns != 0;
+	kv_followers_release(&all);
+	if (err || mirrored)
+		return err;
+	return msg_set(m, ERR_INVAL,
+		       "no standby has a copy of this store; --force stops its writes all the same");
+}
+
+static int demote(struct change *c)
+{
+	struct mirror *mi = &c->mirror;
+	struct msg m = {""};
+	int err = mi->site.state == KV_SITE_SOURCE && !c->args->force ? check_mirrored(mi, &m) : 0;
+
+	if (!err)
+		err = mirror_demote(mi, &m);
+	if (err == ERR_WOULD_BLOCK)
+		cli_error(0, "waiting for mounts to store their changes; `paxfs locks` names them");
+	while (err == ERR_WOULD_BLOCK)
+		err = mirror_demote(mi, &m);
+	if (err && err != ERR_LEVEL && mi->site.version && mi->site.state != KV_SITE_SOURCE &&
+	    !kv_site_is_standby(&mi->site))
+		msg_add(&m, "; run the command again, or `paxfs mirror promote` to take writes again");
+	if (err)
+		return cli_failure(c->session, err, &m);
+	return print_state(c, "This store is demoted, and refuses writes.");
+}
+
+int mirror_run_demote(struct cli_session *s, void *ctx)
+{
+	return run_as_admin(s, ctx, demote);
+}
+
+/* ---- promote ---- */
+
+/* ERR_PERM: the source answers, and is not demoted. */
+static int take_last_step(struct mirror *mi, struct msg *m)
+{
+	struct kv_site theirs;
+	int err = kv_site_get(mi->source, &theirs, m);
+
+	if (!err && kv_site_is_standby(&theirs))
+		return msg_set(m, ERR_INVAL, "the source has become the standby of another site");
+	if (!err && theirs.state != KV_SITE_DEMOTED)
+		return msg_set(m, ERR_PERM,
+			       "the source is not demoted: run `paxfs mirror demote` there first");
+	for (uint32_t i = 0; !err && i < LAST_STEPS && (i == 0 || !mi->site.final); i++)
+		err = mirror_step(mi, m);
+	return err;
+}
+
+static int catch_up(struct change *c, struct msg *m)
+{
+	struct cli_client_options options = c->args->o;
+	struct cli_session own = {.loop = c->session->loop, .options = &options};
+	struct mirror *mi = &c->mirror;
+	struct mirror_link link = {0};
+	struct mirror_notes notes;
+	bool was_final = mi->site.final;
+	int err;
+
+	if (was_final && !options.timeout_given)
+		options.timeout_ns = LAST_LOOK_NS;
+	options.timeout_given |= was_final;
+	mirror_notes_read(&mi->site, &notes);
+	err = mirror_link_open(&link, &own, &notes, m);
+	mi->source = link.session.client;
+	if (!err)
+		err = take_last_step(mi, m);
+	mirror_link_explain(&link, err, m);
+	mirror_link_close(&link);
+	mi->source = NULL;
+	if (!err || err == ERR_PERM || err == ERR_INTERRUPTED)
+		return err;
+	if (was_final && cli_exit_code(err) == CLI_UNREACHABLE) {
+		struct msg then = moment(mi->site.base.time_ns);
+
+		fprintf(stderr, "The source does not answer. It was demoted at the last step, %s.\n",
+			then.text);
+		return mirror_connect(mi, m);
+	}
+	msg_add(m, "; --force promotes without the last changes");
+	return err;
+}
+
+static int confirm(const struct change *c)
+{
+	const struct kv_site *s = &c->mirror.site;
+	uint64_t now_ns = env_wall_ns(fiber_env()), lag_ns = now_ns - u64_min(now_ns, s->base.time_ns);
+	struct msg then = moment(s->base.time_ns);
+
+	if (s->state == KV_SITE_STANDBY && s->base.time_ns)
+		fprintf(stderr, "This standby lacks all changes since %s (%s ago).\n", then.text,
+			top_duration((double)lag_ns / 1e9, (char[16]){0}));
+	else if (s->state == KV_SITE_STANDBY)
+		fputs("This standby goes back to the files that it had as a source.\n", stderr);
+	fputs("If the other site takes writes, the two sites will differ.\n", stderr);
+	if (c->args->yes)
+		return CLI_OK;
+	if (!isatty(STDIN_FILENO))
+		return cli_error(CLI_FAILED, "nothing was changed: add --yes to accept that");
+	return cli_confirm("Type \"yes\" to promote this store: ");
+}
+
+static int get_ready(struct change *c)
+{
+	const struct kv_site *s = &c->mirror.site;
+	struct msg m = {""};
+	int err = mirror_check_promotion(s, &m);
+
+	if (err == ERR_STALE)
+		return cli_failure(c->session, err, &m);
+	if (c->args->force)
+		return s->state == KV_SITE_STANDBY || err ? confirm(c) : CLI_OK;
+	err = s->state == KV_SITE_STANDBY ? catch_up(c, &m) : 0;
+	return err ? cli_failure(c->session, err, &m) : CLI_OK;
+}
+
+static int promote(struct change *c)
+{
+	struct mirror *mi = &c->mirror;
+	struct msg m = {""};
+	int rc = get_ready(c), err;
+
+	if (rc != CLI_OK)
+		return rc;
+	do
+		err = mirror_promote(mi, c->args->force, &m);
+	while (err == ERR_WOULD_BLOCK);
+	if (err == ERR_PERM)
+		msg_add(&m, "; --force promotes it all the same");
+	if (err == ERR_NOSPACE)
+		msg_add(&m, "; the store stays a standby: delete older steps, or add space");
+	if (err)
+		return cli_failure(c->session, err, &m);
+	(void)mirror_service_remove(kv_client_layout(mi->standby)->cluster); /* it ends by itself */
+	return print_state(c, "This store is the source, and takes writes.");
+}
+
+int mirror_run_promote(struct cli_session *s, void *ctx)
+{
+	return run_as_admin(s, ctx, promote);
+}
+
+/* ---- failing back ---- */
+
+int mirror_turn_around(struct mirror *mi, struct msg *m)
+{
+	struct mirror_return r;
+	int err = mirror_fail_back(mi, &r, m);
+	struct msg since;
+
+	if (err)
+		return err;
+	since = moment(r.common_ns);
+	if (!r.diverged[0])
+		fputs("The other site has all changes of this store.\n", stderr);
+	else if (r.common_ns)
+		fprintf(stderr, "The snapshot %s keeps the unsent changes since %s.\n", r.diverged,
+			since.text);
+	else
+		fprintf(stderr, "The sites have no common snapshot. %s keeps this store's files.\n",
+			r.diverged);
+	return 0;
+}
+
+/* ---- forget ---- */
+
+static bool is_named(const struct kv_follower *f, const char *word)
+{
+	char id[33];
+
+	cluster_id_text(f->store, id);
+	return strlen(word) >= 8 && strncmp(id, word, strlen(word)) == 0;
+}
+
+static int forget(struct change *c)
+{
+	const char *word = c->args->words[0];
+	struct kv_followers all = {0};
+	struct msg m = {""};
+	int err = kv_followers_list(c->mirror.standby, &all, &m);
+	bool found = false;
+
+	for (uint32_t i = 0; !err && i < all.count; i++) {
+		if (!is_named(&all.items[i], word))
+			continue;
+		found = true;
+		err = kv_follower_forget(c->mirror.standby, &all.items[i], &m);
+	}
+	kv_followers_release(&all);
+	if (err)
+		return cli_failure(c->session, err, &m);
+	if (!found)
+		return cli_error(CLI_FAILED, "there is no standby %s; `paxfs mirror` lists them", word);
+	return print_state(c, "The store forgets that standby, and drops the snapshots for it.");
+}
+
+int mirror_run_forget(struct cli_session *s, void *ctx)
+{
+	return run_as_admin(s, ctx, forget);
+}

@@ -50,6 +50,8 @@
 	X(store_snapshot_age_seconds, GAUGE, NULL, NULL, "Age of the newest snapshot that is ready") \
 	X(store_backup_age_seconds, GAUGE, NULL, NULL, "Age of the last backup of the whole store") \
 	X(store_snapshots_failing, GAUGE, NULL, NULL, "Scheduled snapshots whose last attempt failed") \
+	X(mirror_lag_seconds, GAUGE, "standby", NULL, "Age of the standby's last finished step") \
+	X(mirror_interval_seconds, GAUGE, "standby", NULL, "Time between its steps; 0: no service") \
 	X(volume_used_bytes, GAUGE, "volume", NULL, "Bytes in the volume; from the leader of group 0") \
 	X(volume_used_inodes, GAUGE, "volume", NULL, "Files and directories in the volume") \
 	X(volume_quota_bytes, GAUGE, "volume", NULL, "Its quota of bytes, if it has one") \

@@ -177,6 +177,7 @@ static void judge(struct round *r, struct console_view *out)
 	for (uint32_t i = 0; i < count; i++)
 		take_node(r, i, vitals);
 	json_object_set_new(out->common, "snapshots", health_snapshots_json(vitals));
+	json_object_set_new(out->common, "site", health_site_json(vitals));
 	facts.electing = health_is_electing(&r->way->elections, &r->reach, r->began_ns);
 	health_judge(&facts, &r->health);
 	json_object_set_new(out->common, "scrub", health_scrub_json(vitals));

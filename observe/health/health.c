@@ -25,6 +25,8 @@ static const struct {
 	[HEALTH_STUCK] = {"stuck", "docs/troubleshooting.md#stuck"},
 	[HEALTH_STUCK_MOVE] = {"stuck-move", "docs/troubleshooting.md#stuck-move"},
 	[HEALTH_LAGGING] = {"lagging", "docs/troubleshooting.md#lagging"},
+	[HEALTH_SWITCH] = {"switch", "docs/second-site.md#switch-sites"},
+	[HEALTH_MIRROR] = {"mirror", "docs/second-site.md#watch-the-lag"},
 	[HEALTH_SCHEDULE] = {"failed-schedule", "docs/troubleshooting.md#failed-schedule"},
 	[HEALTH_BROKEN_SNAPSHOT] = {"broken-snapshot", "docs/troubleshooting.md#broken-snapshot"},
 	[HEALTH_BACKUP] = {"backup", "docs/snapshots.md#how-do-i-back-up-every-night"},
@@ -128,6 +130,7 @@ void health_judge(const struct health_facts *facts, struct health *out)
 	memset(out, 0, sizeof(*out));
 	health__judge_status(facts, out);
 	health__judge_vitals(facts, out);
+	health__judge_mirror(facts, out);
 	if (facts->census) {
 		health__judge_kept(facts->census, out);
 		health__judge_placement(facts->census, out);
@@ -141,6 +144,9 @@ void health_judge(const struct health_facts *facts, struct health *out)
 		msg_set(&out->sentence, 0, "%u %s, and all %u groups have a leader and their copies",
 			r->count, r->count == 1 ? "node answers" : "nodes answer",
 			r->layout.group_count);
+	make_plain(&out->mirror);
+	if (out->count == 0 && out->mirror_lag_s >= 0)
+		msg_add(&out->sentence, "; %s", out->mirror.text);
 	census_tell_backlog(out->backlog, &out->sentence);
 	if (out->count == 0 && facts->census) /* no finding: the store works, and may want to go back */
 		census_tell_upgrade(facts->census, &out->sentence);
@@ -151,7 +157,7 @@ void health_judge(const struct health_facts *facts, struct health *out)
 void health_unknown(const char *why, struct health *out)
 {
 	memset(out, 0, sizeof(*out));
-	out->backup_age_s = -1;
+	out->backup_age_s = out->mirror_lag_s = -1;
 	health__find(out, HEALTH_UNKNOWN, HEALTH_UNSEEN, 0, "%s", why);
 	tell_worst(out);
 }
@@ -177,9 +183,11 @@ json_t *health_json(const struct health *h)
 		json_array_append_new(findings, finding_json(&h->findings[i]));
 	for (uint32_t i = 0; i < h->note_count; i++)
 		json_array_append_new(notes, json_string(h->notes[i].text));
-	return json_pack("{s:s, s:s, s:o, s:i, s:o, s:o, s:o?}", "status", health_level_name(h->level),
-			 "summary", h->sentence.text, "findings", findings, "left_out",
-			 (int)h->left_out, "notes", notes, "backlog", health_backlog_json(h->backlog),
-			 "backup_age_seconds",
-			 h->backup_age_s < 0 ? NULL : json_integer(h->backup_age_s));
+	return json_pack("{s:s, s:s, s:o, s:i, s:o, s:o, s:o?, s:o?}", "status",
+			 health_level_name(h->level), "summary", h->sentence.text, "findings",
+			 findings, "left_out", (int)h->left_out, "notes", notes, "backlog",
+			 health_backlog_json(h->backlog), "backup_age_seconds",
+			 h->backup_age_s < 0 ? NULL : json_integer(h->backup_age_s),
+			 "mirror_lag_seconds",
+			 h->mirror_lag_s < 0 ? NULL : json_integer(h->mirror_lag_s));
 }

@@ -33,6 +33,8 @@ enum health_trouble { /* causes stand before their effects */
 	HEALTH_STUCK,
 	HEALTH_STUCK_MOVE,
 	HEALTH_LAGGING,
+	HEALTH_SWITCH,
+	HEALTH_MIRROR,
 	HEALTH_SCHEDULE,
 	HEALTH_BROKEN_SNAPSHOT,
 	HEALTH_BACKUP,
@@ -73,6 +75,8 @@ struct health { /* large: not for a fiber's stack */
 	struct census_backlog backlog;
 	bool backup_known;	 /* meta's leader has said whether a backup exists */
 	json_int_t backup_age_s; /* negative: there is none, or the age is unknown */
+	json_int_t mirror_lag_s; /* of the standby that is furthest behind; negative: none */
+	struct msg mirror;	 /* that lag in words */
 };
 
 struct health_elections {	       /* zero-initialise; keep it from one look to the next */
@@ -94,6 +98,10 @@ void health_unknown(const char *why, struct health *out); /* there are no facts 
 /* {"ready", "broken", "bytes", "age_seconds"}, the caller's; NULL: meta's leader has sent none. */
 json_t *health_snapshots_json(const json_t *vitals);
 
+/* {"state", "awaited_session", "standbys": [{"id", "lag_seconds", "interval_seconds", "has_step",
+ * "base_dropped"}]}; likewise. A standby lists itself. */
+json_t *health_site_json(const json_t *vitals);
+
 /* Adds "disk_full_percent", "disk_writable_bytes" and "disk_exhausted", as far as they are known. */
 void health_put_space(json_t *node, const struct kv_report *r);
 /* Adds "disks": {"data", "blocks"}, each {"total_bytes", "free_bytes", "stall_seconds"}, to those of
@@ -104,7 +112,7 @@ json_t *health_backlog_json(struct census_backlog b); /* {"bytes", "seconds"}; t
 
 const char *health_level_name(enum health_level level); /* "ok", "warning", ... */
 /* {"status", "summary", "findings": [{"level", "trouble", "node", "text", "manual"}], "left_out",
- * "notes": [text], "backlog", "backup_age_seconds"}; the caller's. */
+ * "notes": [text], "backlog", "backup_age_seconds", "mirror_lag_seconds"}; the caller's. */
 json_t *health_json(const struct health *h);
 
 #endif

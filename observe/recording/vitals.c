@@ -4,6 +4,9 @@
 #include <errno.h>
 #include <sys/resource.h>
 
+#include "kv/node/status/node_mirrors.h"
+#include "kv/site.h"
+
 #define RING (VITALS_WINDOW_S_MAX + 1)
 
 void vitals_sample(struct vitals *v)
@@ -62,6 +65,32 @@ static void put_snapshots(struct vitals *v, json_t *o)
 	vitals_put(o, "backup_known", s.backup_known);
 	if (s.has_backup)
 		vitals_put(o, "backup_age_s", s.backup_age_ns / NS_PER_S);
+}
+
+static json_t *standby_json(const struct kv_mirror_lag *l)
+{
+	json_t *row = json_pack("{s:s, s:b, s:b}", "id", l->standby, "has_step", l->has_step,
+				"base_dropped", l->base_dropped);
+
+	vitals_put(row, "lag_seconds", l->lag_ns / NS_PER_S);
+	vitals_put(row, "interval_seconds", (l->every_ns + NS_PER_S - 1) / NS_PER_S);
+	return row;
+}
+
+static void put_site(struct vitals *v, json_t *o)
+{
+	const struct kv_sites *s = kv_node_sites(v->node);
+	struct kv_mirror_lag lag;
+	json_t *site, *standbys;
+
+	if (!s)
+		return;
+	standbys = json_array();
+	for (uint32_t i = 0; kv_node_mirror_lag(v->node, i, &lag); i++)
+		json_array_append_new(standbys, standby_json(&lag));
+	site = json_pack("{s:s, s:o}", "state", kv_site_state_name(s->own.state), "standbys", standbys);
+	vitals_put(site, "awaited_session", s->awaited);
+	json_object_set_new(o, "site", site);
 }
 
 json_t *vitals_volume_json(const struct kv_volume *x)
@@ -215,6 +244,7 @@ json_t *vitals_json(struct vitals *v, uint32_t window_s)
 	vitals_put(o, "paused_ms", since(then->paused_ns, v->paused_ns) / NS_PER_MS);
 	json_object_set_new(o, "takeovers", takeovers_json(v, now.tallies.takeovers, window_s));
 	put_snapshots(v, o);
+	put_site(v, o);
 	put_volumes(v, o);
 	vitals_put(o, "log_stall_s", stalls.log_ns / NS_PER_S);
 	vitals_put(o, "apply_stall_s", stalls.apply_ns / NS_PER_S);

@@ -190,6 +190,18 @@ groups:
             Run `paxfs backup`, and read the log of the job that should have run it.
             See docs/snapshots.md#how-do-i-back-up-every-night
 
+      - alert: PaxfsMirrorLagging
+        expr: >-
+          min by (job, standby) (last_over_time(paxfs_mirror_lag_seconds[2m]))
+            >= 5 * (max by (job, standby) (last_over_time(paxfs_mirror_interval_seconds[2m])) > 0)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: standby {{ $labels.standby }} is {{ $value | humanizeDuration }} behind"
+          description: >-
+            Run `paxfs mirror` at the standby's site to see the last error, and check that its service runs.
+            See docs/second-site.md#watch-the-lag
+
       - alert: PaxfsClockOff
         expr: max by (job) (abs(paxfs_clock_offset_seconds)) > 1
         for: 5m

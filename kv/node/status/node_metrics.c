@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "kv/node/node_chain.h"
 #include "kv/node/node_internal.h"
+#include "kv/node/status/node_mirrors.h"
 #include "kv/node/status/node_vitals.h"
 
 #define ID_SIZE	     12u
@@ -298,6 +299,7 @@ void kv_node_metrics(struct kv_node *n, struct metrics *out)
 	put_storage(n, out);
 	put_queues(n, out);
 	put_snapshots(n, out);
+	kv_node_mirror_metrics(n, out);
 	put_leases(n, out);
 	put_pushes(n, out);
 	put_changes(n, out);

@@ -36,7 +36,16 @@ function snapshotFacts({ready, broken, bytes, age_seconds}) {
 	};
 }
 
-function totals({nodes, groups, mount_count, free_bytes, total_bytes, scrub, snapshots}) {
+function siteFacts({state, standbys}) {
+	const lag = Math.max(...standbys.map(standby => standby.lag_seconds), 1);
+	return {
+		site: (state !== 'source' || standbys.length > 0) && state,
+		'mirror lag': standbys.length > 0 &&
+			(standbys.every(standby => standby.has_step) ? '' : 'first copy · ') + duration(lag),
+	};
+}
+
+function totals({nodes, groups, mount_count, free_bytes, total_bytes, scrub, snapshots, site}) {
 	return facts({
 		'nodes up': `${nodes.filter(node => node.up).length} of ${nodes.length}`,
 		'groups led': `${groups.filter(group => group.leader).length} of ${groups.length}`,
@@ -46,6 +55,7 @@ function totals({nodes, groups, mount_count, free_bytes, total_bytes, scrub, sna
 		'on disks': size(sum(nodes.map(node => node.disk_used_bytes))),
 		...scrub && {'last scrub': lastScrub(scrub)},
 		...snapshots && snapshotFacts(snapshots),
+		...site && siteFacts(site),
 	});
 }
 

@@ -282,6 +282,21 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'paxfs_mirror_lag_seconds{job="a",instance="n1",standby="service"}'
+        values: 10+60x8 10x5
+      - series: 'paxfs_mirror_interval_seconds{job="a",instance="n1",standby="service"}'
+        values: 60x14
+      - series: 'paxfs_mirror_lag_seconds{job="a",instance="n1",standby="by hand"}'
+        values: 9000x14
+      - series: 'paxfs_mirror_interval_seconds{job="a",instance="n1",standby="by hand"}'
+        values: 0x14
+    promql_expr_test:
+      - {eval_time: 5m, exp_samples: [], expr: *firing }
+      - {eval_time: 7m, exp_samples: [{labels: '{alertname="PaxfsMirrorLagging"}', value: 1}], expr: *firing }
+      - {eval_time: 10m, exp_samples: [], expr: *firing }
+
+  - interval: 1m
+    input_series:
       - series: 'paxfs_store_backup_age_seconds{job="a",instance="n1"}'
         values: 172560+60x6 stale
       - series: 'paxfs_store_backup_age_seconds{job="a",instance="n2"}'

@@ -103,6 +103,28 @@ test_snapshots() {
 	becomes 'paxfs_store_backup_age_seconds > paxfs_store_snapshot_age_seconds < 300'
 }
 
+test_a_dead_mirror_shows_at_both_sites() {
+	local standby
+	endpoints
+	finds 'absent(paxfs_mirror_lag_seconds)'
+	standby=$(at 20)
+	"$PAXFS" node --id 1 --listen "$standby" --data "$T/standby" --bootstrap 1 --standby --metrics 127.0.0.1:7501 \
+		>"$T/data/standby.log" 2>&1 3>&- &
+	remember standby $!
+	soon px mirror follow --once --endpoints "$standby" --from "$EP"
+	becomes 'paxfs_mirror_lag_seconds > 0 and paxfs_mirror_interval_seconds == 0'
+	"$PAXFS" mirror follow --foreground --every 1s --endpoints "$standby" --from "$EP" >"$T/steps" 3>&- &
+	remember follower $!
+	soon grep step- "$T/steps"
+	end follower
+	becomes 'ALERTS{alertname="PaxfsMirrorLagging"}'
+	soon exits 1 'standby [0-9a-f]{8} is .* behind' px health --all
+	soon exits 1 'this standby is .* behind' px health --all --endpoints "$standby"
+	get -f 127.0.0.1:7501/metrics | awk '/^paxfs_mirror_lag_seconds/ && $2 >= 5' | grep .
+	get -f 127.0.0.1:7501/state.json | jq -e '.view.site | .state == "standby" and .standbys[0].lag_seconds >= 5'
+	end standby
+}
+
 quarrel() { # quarrel EXPRESSION: both mounts change the same names
 	local mount i
 	for mount in "$MNT" "$MNT2"; do

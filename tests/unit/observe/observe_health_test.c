@@ -59,6 +59,32 @@ static void expect_ok(const char *vitals)
 	expect(vitals, HEALTH_OK, "3 nodes answer");
 }
 
+static void expect_site(const char *state, const char *standby, enum health_level level,
+			const char *words)
+{
+	struct msg m;
+
+	msg_set(&m, 0, "{},{'site':{'state':'%s','standbys':[{'id':'0b','interval_seconds':60,%s}]}}",
+		state, standby);
+	expect(m.text, level, words);
+}
+
+static void mirrors(void)
+{
+	expect_ok("{'site':{'state':'source','standbys':[]}}");
+	CHECK_TRUE(health.mirror_lag_s < 0 && health.note_count == 0);
+	expect("{'site':{'state':'standby','standbys':[]}}", HEALTH_OK, "follows no store");
+	expect("{'site':{'awaited_session':7}}", HEALTH_WARNING, "silent mount of session 7");
+	expect_site("source", "'has_step':true,'lag_seconds':299", HEALTH_OK, "0b is 4 minutes behind");
+	CHECK_INT_EQ(health.mirror_lag_s, 299);
+	expect_site("standby", "'has_step':true,'lag_seconds':300", HEALTH_WARNING, "this standby is 5");
+	expect_site("source", "'lag_seconds':7200", HEALTH_WARNING, "no complete copy after 2 hours");
+	expect_site("source", "'lag_seconds':1},{'id':'once','lag_seconds':999", HEALTH_OK, "once has");
+	expect_site("source", "'base_dropped':true", HEALTH_WARNING, "short of space");
+	expect_site("demoted", "'lag_seconds':999", HEALTH_WARNING, "refuses writes");
+	expect_site("promoting", "'lag_seconds':0", HEALTH_WARNING, "promote` has not finished");
+}
+
 static void levels(void)
 {
 	static struct kv_roster_node listed[3] = {{.id = 1}, {.id = 2}, {.id = 3}};
@@ -465,6 +491,7 @@ static void new_groups_keep_the_last_scrub(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(make_well, NULL, levels),
+	CHECK_TEST_WITH(make_well, NULL, mirrors),
 	CHECK_TEST_WITH(make_well, NULL, a_majority_on_one_machine_or_label),
 	CHECK_TEST_WITH(make_well, NULL, nodes_that_fail),
 	CHECK_TEST_WITH(make_well, NULL, nodes_that_withhold_facts),

@@ -1,6 +1,7 @@
 /* Making, opening and closing a file system; statistics. */
 #include "base/bytes.h"
 #include "fs/claim/claim.h"
+#include "fs/handover/handover_internal.h"
 #include "fs/hold/hold.h"
 #include "fs/names/spread.h"
 #include "fs/pending/pending.h"
@@ -265,8 +266,12 @@ struct fs *fs_open_snapshot(const struct fs *live, const struct fs_backend *b)
 
 struct fs *fs_open_treeless(const struct fs_backend *b, const struct fs_options *o)
 {
-	CHECK(o->observer);
-	return fs__new(b, o);
+	struct fs *fs = fs__new(b, o);
+
+	CHECK(o->observer && b->on_session);
+	fs__trail_session(fs, 0);
+	b->on_session(b->ctx, fs);
+	return fs;
 }
 
 int fs_read_hash_key(const struct fs_backend *b, uint8_t key[FS_HASH_KEY_SIZE])

@@ -85,8 +85,9 @@ struct cli_session {
 struct reach_way cli_way(const struct cli_session *s);
 struct kv_client_config cli_client_config(const struct cli_session *s);
 
-/* KEYS: FS, but CLIENT for a user. ADMIN: CLIENT, for calls that the store grants to admins. */
-enum cli_need { CLI_NO_CLIENT, CLI_CLIENT, CLI_FS, CLI_KEYS, CLI_ADMIN };
+/* KEYS: FS, but CLIENT for a user. ADMIN: CLIENT, for calls that the store grants to admins.
+ * ANY_ROLE: CLIENT, also for a user. */
+enum cli_need { CLI_NO_CLIENT, CLI_CLIENT, CLI_FS, CLI_KEYS, CLI_ADMIN, CLI_ANY_ROLE };
 
 #define CLI_SILENCE_NS (2 * NS_PER_S) /* somebody at a terminal is told then what is waited for */
 

@@ -160,6 +160,8 @@ int cli_connect(struct cli_session *s, enum cli_need need)
 	kv_client_allow_stale(s->client, s->options->max_stale_ns);
 	s->role = s->keyring->trust.who.role;
 	s->door = s->keyring->trust.who.door;
+	if (need == CLI_ANY_ROLE)
+		return CLI_OK;
 	if (s->role == KV_ROLE_USER && need != CLI_KEYS)
 		return cli_lacks_role(s, need == CLI_ADMIN ? "admin" : "mount or admin");
 	if (s->role == KV_ROLE_USER || need == CLI_CLIENT || need == CLI_ADMIN)
@@ -289,7 +291,7 @@ static int run_loop(struct cli_job *j)
 	if (err)
 		return cli_error(CLI_FAILED, "%s", err_text(err));
 	kv_transport_net_fail_fast(j->session.transport);
-	j->session.keyring->trust.is_operator = j->need != CLI_KEYS;
+	j->session.keyring->trust.is_operator = j->need != CLI_KEYS && j->need != CLI_ANY_ROLE;
 	kv_transport_net_trust(j->session.transport, &j->session.keyring->trust);
 	err = loop_async_new(l, on_interrupt, j, &j->wake);
 	if (!err)

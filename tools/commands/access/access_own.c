@@ -91,7 +91,7 @@ static int use(struct cli_session *s, void *ctx)
 	struct msg m = {""};
 	struct census *c;
 	int err = show_token(s, &u->token, &m);
-	int rc = err ? cli_failure(s, err, &m) : cli_connect(s, CLI_KEYS);
+	int rc = err ? cli_failure(s, err, &m) : cli_connect(s, CLI_ANY_ROLE);
 
 	if (rc != CLI_OK)
 		return rc;

@@ -87,16 +87,15 @@ static int wrong_words(const struct kv_args *a, const char *help, int words_max)
 static int run_at(struct cli_session *s, void *ctx)
 {
 	struct kv_args *a = ctx;
-	struct fs *live = s->fs;
 	struct snapshot_tree tree = {.fs = NULL};
-	int rc = live ? snapshot_open(s, a->at, &tree) : CLI_OK;
+	int rc = s->role != KV_ROLE_USER ? snapshot_open(s, a->at, &tree) : CLI_OK;
 
 	if (rc != CLI_OK)
 		return rc;
 	s->at = a->at;
 	s->fs = tree.fs;
 	rc = a->run(s, a);
-	s->fs = live;
+	s->fs = NULL;
 	fs_close(tree.fs);
 	return rc;
 }
@@ -139,7 +138,7 @@ int kv_command(int argc, char **argv, const char *help, int words_min, int words
 	if (a.at && (!a.at[0] || strlen(a.at) > KV_SNAP_NAME_MAX))
 		return cli_usage(a.name, "--at takes the name of a snapshot, of 1 to %u characters",
 				 KV_SNAP_NAME_MAX);
-	return cli_run(&a.o, CLI_KEYS, a.at ? run_at : fn, &a);
+	return a.at ? cli_run(&a.o, CLI_ANY_ROLE, run_at, &a) : cli_run(&a.o, CLI_KEYS, fn, &a);
 }
 
 /* ---- errors ---- */

@@ -18,8 +18,7 @@ answers() { # answers MACHINE COMMAND: its output ends as $T/expected does
 }
 type_line() { # type_line MACHINE COMMAND: a token goes to the next command
 	echo "$1# $2"
-	[[ $2 != 'paxfs mirror' && $2 != 'paxfs health' ]] || until_true 120 answers "$@" || true
-	answers "$@"
+	{ [[ $2 = 'paxfs mirror' || $2 = 'paxfs health' ]] && until_true 120 answers "$@"; } || answers "$@"
 	cat "$T/said" >>"$T/all"
 	[[ $2 = *'access grant'* ]] || : >"$T/said"
 	grep -E '^[^ ]{100,}$' "$T/said" >"$T/token" || true

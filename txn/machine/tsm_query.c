@@ -209,7 +209,7 @@ static struct slice look_up(struct query *q, struct slice key, uint64_t stamp, e
 	t->pins.at = PIN_LIVE;
 	q->spent += EFFORT_LOOKUP + (s->ticket ? 0 : t->value.len);
 	note_error(q, err == ERR_NOT_FOUND ? 0 : err);
-	return err ? (struct slice){0} : buf_slice(&t->value);
+	return slice_of(t->value.data, err ? 0 : t->value.len);
 }
 
 /* @stored: as the wanted state has it; of a block, only header and length. */

@@ -14,7 +14,7 @@
 
 struct kv_chain;
 
-struct kv_follower {
+struct kv_chain_peer {
 	uint32_t node;
 	uint64_t silent_ns, lag_bytes;
 };
@@ -31,7 +31,7 @@ struct kv_chain_frame {
 struct kv_chain_io {
 	/* Fills @out with the other members, and returns their number; 0 unless this node leads. */
 	uint32_t (*followers)(void *ctx, uint32_t group,
-			      struct kv_follower out[GROUP_REPLICAS_MAX]);
+			      struct kv_chain_peer out[GROUP_REPLICAS_MAX]);
 	size_t (*unsent)(void *ctx, uint32_t node); /* bytes on the connection, or KV_CHAIN_DOWN */
 	uint64_t (*sent)(void *ctx,
 			 uint32_t node); /* bytes that it has taken in all, if it is up */

@@ -31,7 +31,7 @@ bool chain__is_far(const struct chain_link *l)
 	return l->round_trip_ns >= FAR_NS;
 }
 
-static struct candidate rank(struct kv_chain *ch, const struct kv_follower *f)
+static struct candidate rank(struct kv_chain *ch, const struct kv_chain_peer *f)
 {
 	struct chain_link *l = chain__link(ch, f->node);
 	uint64_t now = chain__now(ch);
@@ -60,7 +60,7 @@ static int compare(const void *left, const void *right)
 
 struct chain_order chain__order(struct kv_chain *ch, uint32_t group)
 {
-	struct kv_follower followers[GROUP_REPLICAS_MAX];
+	struct kv_chain_peer followers[GROUP_REPLICAS_MAX];
 	struct candidate up[GROUP_REPLICAS_MAX];
 	struct chain_order order = {.route = {{(uint16_t)ch->self}}};
 	uint32_t all = ch->io->followers(ch->ctx, group, followers), count = 0, hops = 0;
@@ -68,7 +68,7 @@ struct chain_order chain__order(struct kv_chain *ch, uint32_t group)
 	bool has_wire = false;
 
 	CHECK(ch->self != 0 && all < GROUP_REPLICAS_MAX);
-	for (const struct kv_follower *f = followers; f < followers + all; f++) {
+	for (const struct kv_chain_peer *f = followers; f < followers + all; f++) {
 		if (f->silent_ns >= SILENT_NS || !chain__is_up(ch, f->node))
 			continue;
 		up[count] = rank(ch, f);

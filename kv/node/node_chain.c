@@ -8,7 +8,7 @@
 
 /* ---- what the chain asks for ---- */
 
-static uint32_t io_followers(void *ctx, uint32_t group, struct kv_follower out[GROUP_REPLICAS_MAX])
+static uint32_t io_followers(void *ctx, uint32_t group, struct kv_chain_peer out[GROUP_REPLICAS_MAX])
 {
 	struct kv_node *n = ctx;
 	const struct kv_replica *r = n->groups[group] ? n->groups[group]->replica : NULL;
@@ -22,8 +22,8 @@ static uint32_t io_followers(void *ctx, uint32_t group, struct kv_follower out[G
 		const struct paxos_member_status *m = &status.members[i];
 
 		if (m->node != n->cfg.id)
-			out[count++] = (struct kv_follower){m->node, m->silent_ns,
-							    kv_replica_lag_bytes(r, m->node)};
+			out[count++] = (struct kv_chain_peer){m->node, m->silent_ns,
+							      kv_replica_lag_bytes(r, m->node)};
 	}
 	return count;
 }

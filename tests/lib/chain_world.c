@@ -53,7 +53,7 @@ static bool is_message(uint8_t type)
 
 /* ---- what a chain asks for ---- */
 
-static uint32_t io_followers(void *ctx, uint32_t group, struct kv_follower out[GROUP_REPLICAS_MAX])
+static uint32_t io_followers(void *ctx, uint32_t group, struct kv_chain_peer out[GROUP_REPLICAS_MAX])
 {
 	uint32_t count = 0;
 
@@ -62,7 +62,7 @@ static uint32_t io_followers(void *ctx, uint32_t group, struct kv_follower out[G
 		uint64_t silent_ns = h->frozen_ns ? cw.now_ns - h->frozen_ns : 0;
 
 		if (!cw.has_pairs || id / 2 == group)
-			out[count++] = (struct kv_follower){id, silent_ns, h->lag_bytes};
+			out[count++] = (struct kv_chain_peer){id, silent_ns, h->lag_bytes};
 	}
 	return ctx == &cw.hosts[1] && !cw.is_deposed ? count : 0;
 }

@@ -142,10 +142,8 @@ static bool looks_up(const struct parts *p, const char *name)
 /* The root and the live tree have no other node ids than those that this mount gives them. */
 static bool shows(const struct mount *mt, const struct mount_view *view, fs_ino ino)
 {
-	if (mount__root_lists_steps(mt))
-		return view || ino >= NODE_LATEST;
 	if (!mt->cfg->options->snapshot)
-		return view || ino != mt->top;
+		return view || (mt->views->snapshots.treeless ? ino >= NODE_LATEST : ino != mt->top);
 	return view && view->snapshot == mt->views->snapshots.mounted &&
 	       ino != volume_strip(mt->top);
 }

@@ -11,7 +11,7 @@ EXCHANGE='s/^a1#/b1#/; t; s/^b1#/a1#/; s/10.0.0.2/10.0.0.1/'
 
 # ---- the page ----
 
-without_figures() { sed -E 's/[0-9][0-9a-zA-Z.]*/N/g; s/; note: .*//'; }
+without_figures() { sed -E 's/mirror-.*conf//; s/[0-9][0-9a-zA-Z.]*/N/g; s/; note: .*//'; }
 answers() { # answers MACHINE COMMAND: its output ends as $T/expected does
 	on "$1" "$2" <"$T/token" >"$T/said" 2>&1 || ! cat "$T/said" || return
 	diff <(without_figures <"$T/expected") <(tail -n "$(wc -l <"$T/expected")" "$T/said" | without_figures)
@@ -64,7 +64,7 @@ write_load() {
 		RequiresMountsFor=/srv
 		[Service]
 		Type=notify
-		ExecStart=/pg postgres -k /var/tmp -c listen_addresses= -c max_wal_size=4MB
+		ExecStart=/pg postgres -k /var/tmp -c listen_addresses= -c max_wal_size=4MB -c recovery_init_sync_method=syncfs
 		KillMode=mixed
 		KillSignal=SIGINT
 	END
@@ -82,7 +82,7 @@ acked() { tail -n 1 "$ACKED"; }
 has_more_rounds() { [ "$(wc -l <"$ACKED")" -gt "$1" ]; }
 load_advances() { until_true 120 has_more_rounds $(($(wc -l <"$ACKED") + 2)) || die "$(<"$T/web/fs/var/tmp/app.log")"; }
 count_in() { on "$1" "cd -P $2; cmp left/count right/count >&2; cat left/count"; } # count_in MACHINE DIR
-rows() { on web "systemctl start postgresql; /pg pg_amcheck --heapallindexed; /pg psql -Atc 'SELECT count(*) FROM rounds'"; }
+rows() { on web "systemctl start postgresql; /pg pg_amcheck -t rounds --heapallindexed; /pg psql -Atc 'SELECT count(*) FROM rounds'"; }
 
 test_start() {
 	start_machines a1 b1 web

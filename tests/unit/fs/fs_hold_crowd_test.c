@@ -243,7 +243,7 @@ static void stage(struct fsx_mount *m)
 FSC_CASE(a_promotion_reaps_only_inherited_garbage)
 {
 	fs_ino ino = fsc_file(m, ROOT, "old", "text");
-	size_t mounts = fsx_count(m->x, FS_KIND_MOUNT);
+	size_t mounts;
 	struct fsx_mount *later;
 	struct fs_file *file;
 
@@ -251,12 +251,13 @@ FSC_CASE(a_promotion_reaps_only_inherited_garbage)
 	CHECK_OK(fs_inherit_garbage(&m->fs->b));
 	later = fsx_mount(m->x);
 	later->fs->holds->cleaning = true;
+	mounts = fsx_count(m->x, FS_KIND_MOUNT);
 	stage(later);
 	file = fsc_open(later, ino, FS_O_READ);
 	CHECK_OK(fsc_unlink(later, ROOT, "old"));
 	expect_orphans(m, 0, 3);
 	expect_orphans(m, 60 * NS_PER_S, 2);
-	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_MOUNT), mounts + 1);
+	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_MOUNT), mounts - 1);
 	fsc_contents(later, ino, "text");
 	fs_file_close(file);
 	expect_orphans(m, 5 * NS_PER_S, 1);

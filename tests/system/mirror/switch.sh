@@ -91,7 +91,7 @@ test_a_planned_switch_loses_no_queued_change() {
 	at b mirror promote
 	[ $((SECONDS - begin)) -lt 10 ]
 	restart b
-	(cd "$B/queue" && xargs cat) <"$T/written" | cmp - "$T/written"
+	(cd "$B/queue" && xargs -a "$T/written" cat) | cmp - "$T/written"
 	same_trees "$A" "$B"
 	[ "$(stat -c %i "$B/file")" = "$inode" ]
 	touch "$B/new"
@@ -104,7 +104,7 @@ test_a_planned_switch_loses_no_queued_change() {
 
 has_claims() { at a locks | grep ^claim; }
 test_a_demotion_waits_for_a_silent_mount() {
-	local n=0 mount writer
+	local n=0 mount writer state
 	new_sites
 	mkdir -p "$MNT2" "$A/queue"
 	become a mount -f "$(endpoints_of a)" "$MNT2" -o cache=fsync &
@@ -116,10 +116,11 @@ test_a_demotion_waits_for_a_silent_mount() {
 	signal_now STOP $mount
 	at a mirror demote &
 	pass_seconds 20 # twice the timeout of a session whose claim is wanted
-	mirror_is a '.state == "demoting"' || ! kill -CONT $mount
+	state=$(at a mirror | head -n 1)
 	kill -CONT $mount
+	[[ $state = *demoting ]]
 	wait $writer $!
-	(cd "$A/queue" && xargs cat) <"$T/written" | cmp - "$T/written"
+	(cd "$A/queue" && xargs -a "$T/written" cat) | cmp - "$T/written"
 }
 
 test_a_second_standby_is_left_behind() {
@@ -146,7 +147,10 @@ test_a_demoted_source_may_be_off() {
 test_a_promotion_undoes_half_a_step_and_reaps_orphans() {
 	new_sites
 	random_file "$A/orphan" 1M
-	(rm "$A/orphan" && step) 9<"$A/orphan"
+	exec 9<"$A/orphan"
+	rm "$A/orphan"
+	step
+	exec 9<&-
 	tree_of "$A" >"$T/tree"
 	echo second >"$A/file"
 	scatter stray 40

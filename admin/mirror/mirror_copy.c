@@ -10,6 +10,8 @@
 #define BATCH_ITEMS  256u
 #define BATCH_BYTES  (256u << 10) /* and the rest of the last item */
 #define FLYING_BYTES (7u << 20)	  /* 560 Mbit/s at a round trip of 100 ms */
+#define FLYING_MIN   (2ull * BATCH_BYTES)
+#define SLOW_NS	     (2 * NS_PER_S) /* a batch that takes longer shrinks the window */
 #define SAVE_BYTES   (2u << 20)
 #define SAVE_NS	     NS_PER_S
 #define BURST_NS     (100 * NS_PER_MS) /* a rate makes up for so long a pause */
@@ -23,7 +25,7 @@ struct batch { /* neighbouring keys of one group of the standby; a fiber reads a
 	struct txn_mini reads, writes;
 	struct mirror_counts counts;
 	struct buf cursor; /* once it and all earlier batches are stored */
-	bool is_stored;
+	bool is_stored, was_slow;
 };
 
 struct copier {
@@ -31,7 +33,7 @@ struct copier {
 	struct kv_pinned wanted;
 	struct batch batches[BATCHES]; /* a ring, in the order of keys */
 	uint32_t retired, started;
-	uint64_t flying_bytes, unsaved_bytes;
+	uint64_t window_bytes, flying_bytes, unsaved_bytes;
 	struct buf cursor; /* of the last retired batch; empty once it is saved */
 	uint64_t save_ns, send_ns;
 	struct fiber_group fibers;
@@ -73,6 +75,7 @@ static void batch_main(void *arg)
 {
 	struct batch *b = arg;
 	struct copier *c = b->copier;
+	uint64_t begin_ns = env_mono_ns(fiber_env());
 	struct txn_result values, result;
 
 	txn_result_init(&values);
@@ -83,6 +86,7 @@ static void batch_main(void *arg)
 		fail_at(c, txn_exec(kv_client_executor(c->job->standby), &b->writes, &result),
 			"standby");
 	b->is_stored = !c->err;
+	b->was_slow = env_mono_ns(fiber_env()) - begin_ns > SLOW_NS;
 	txn_result_release(&result);
 	txn_result_release(&values);
 }
@@ -132,6 +136,15 @@ static void batch_release(struct batch *b)
 
 /* ---- the window ---- */
 
+/* On a slow link, the last batches of a full window would time out while they wait for their turn. */
+static void adapt_window(struct copier *c, const struct batch *b)
+{
+	if (b->was_slow)
+		c->window_bytes = u64_max(c->window_bytes - b->counts.bytes / 2, FLYING_MIN);
+	else
+		c->window_bytes = u64_min(c->window_bytes + b->counts.bytes, FLYING_BYTES);
+}
+
 static void retire(struct copier *c)
 {
 	for (; c->retired != c->started; c->retired++) {
@@ -144,6 +157,7 @@ static void retire(struct copier *c)
 		c->job->stored->bytes += b->counts.bytes;
 		c->flying_bytes -= b->counts.bytes;
 		c->unsaved_bytes += b->counts.bytes;
+		adapt_window(c, b);
 		buf_move(&c->cursor, &b->cursor);
 		batch_release(b);
 	}
@@ -171,7 +185,7 @@ static int drain(struct copier *c, uint32_t batches)
 	for (retire(c); !c->err; retire(c)) {
 		if (must_save(c))
 			save(c);
-		else if (c->started - c->retired > batches || c->flying_bytes >= FLYING_BYTES)
+		else if (c->started - c->retired > batches || c->flying_bytes >= c->window_bytes)
 			fail_at(c, fiber_cond_wait(&c->fibers.ended, FIBER_NO_DEADLINE), "mirror");
 		else
 			break;
@@ -224,6 +238,7 @@ int mirror_copy(const struct mirror_copy *job, struct msg *m)
 	int err;
 
 	c->job = job;
+	c->window_bytes = FLYING_MIN;
 	c->save_ns = env_mono_ns(fiber_env()) + SAVE_NS;
 	kv_pinned_init(&c->wanted, job->want.client, job->want.id);
 	while (!c->err && !(page && page->is_last)) {

@@ -83,6 +83,12 @@ test_a_rename_sends_no_data() {
 	[ "$sent" -lt 65536 ]
 }
 
+test_a_slow_link_causes_no_timeout() {
+	limit 2
+	random_file "$A/slow" 5M
+	at b mirror follow --once --timeout 12s
+}
+
 test_a_cut_repeats_little() {
 	local before repeated
 	limit 200
@@ -104,4 +110,8 @@ test_verify_sends_a_thousandth() {
 	jq -e ".equal and .bytes > 1000 * $sent" "$T/out"
 }
 
+if ! true 2>/dev/null <>/dev/net/tun; then
+	ONLY=start
+	test_start() { skip 'needs /dev/net/tun'; }
+fi
 run_tests

@@ -68,17 +68,21 @@ static int choose_source(struct follower *f, struct msg *m)
 	return err;
 }
 
+static uint64_t interval_ns(const struct kv_site *s)
+{
+	return s->every_ns ? s->every_ns : EVERY_NS_DEFAULT;
+}
+
 static int choose_times(const struct mirror_args *a, struct kv_site *s, struct msg *m)
 {
-	bool keeps_default = s->notes_len == 0 ||
-			     s->keep_ns == STEPS_DEFAULT * (s->every_ns ? s->every_ns : EVERY_NS_DEFAULT);
+	bool keeps_default = s->notes_len == 0 || s->keep_ns == STEPS_DEFAULT * interval_ns(s);
 
 	if (a->every_ns || (!a->once && !s->every_ns))
 		s->every_ns = a->every_ns ? a->every_ns : EVERY_NS_DEFAULT;
 	if (a->has_keep)
 		s->keep_ns = a->keep_ns;
 	else if (keeps_default)
-		s->keep_ns = STEPS_DEFAULT * (s->every_ns ? s->every_ns : EVERY_NS_DEFAULT);
+		s->keep_ns = STEPS_DEFAULT * interval_ns(s);
 	if (s->every_ns && s->keep_ns / s->every_ns > STEPS_MAX)
 		return msg_set(m, ERR_USAGE,
 			       "--keep may be at most %u times --every; `paxfs snapshot schedule` "
@@ -227,7 +231,7 @@ static int follow(struct follower *f)
 		uint64_t due_ns = now_ns();
 		struct msg m = {""};
 		int err = step_as_recorded(f, &m);
-		uint64_t every_ns = site->every_ns ? site->every_ns : EVERY_NS_DEFAULT;
+		uint64_t every_ns = interval_ns(site);
 
 		if (interrupt_came() || !kv_site_is_standby(site))
 			break;

@@ -14,6 +14,7 @@ site_up() {             # site_up SITE [OPTION...]: also restarts killed nodes
 	PAXFS_KEY_DIR=$T/$1/keys "$PAXFS" local up --data "$T/$1/data" --mount "$T/$1/mnt" "${@:2}" >/dev/null
 }
 site_down() { PAXFS_KEY_DIR=$T/$1/keys "$PAXFS" local down --force --data "$T/$1/data" >/dev/null; }
+# shellcheck disable=SC2120 # its arguments are optional
 sites_up() { # sites_up [NODES]: a is the source. Their shards differ
 	site_up a --nodes "${1:-1}" --groups 3 ${MOUNT_OPTIONS:+--mount-options "$MOUNT_OPTIONS"}
 	site_up b --nodes "${1:-1}" --groups 2 --standby
@@ -25,6 +26,7 @@ kill_node_at() { # kill_node_at SITE ID
 	until_true 10 gone "$pid"
 }
 
+# shellcheck disable=SC2120 # its arguments are optional
 step() { at b mirror follow --once --from "$(endpoints_of a)" "$@"; }
 start_follower() { # start_follower SITE OPTION...: its output goes to $T/follower.log
 	become "$1" mirror follow "${@:2}" >>"$T/follower.log" 2>&1 &
@@ -39,6 +41,7 @@ stop_follower() { # stop_follower [SIGNAL]
 	until_true 30 gone "$pid"
 }
 mirror_is() { at "$1" mirror -o json | jq -e "$2" >/dev/null; } # mirror_is SITE JQ-CONDITION
+# shellcheck disable=SC2120 # its arguments are optional
 latest_step() { at "${1:-b}" mirror -o json | jq -r .latest; }
 number_of_standby() { at b snapshot ls -o json | jq '.snapshots[-1].id / 4294967296 | floor'; }
 has_stepped_since() { [ "$(latest_step)" != "$1" ]; }
@@ -50,8 +53,8 @@ cut_a_step() {
 	stop_follower KILL
 	mirror_is b '.phase == "copying"'
 }
-random_file() { head -c "$2" /dev/urandom >"$1"; } # random_file PATH SIZE
-scatter() {                                        # scatter NAME COUNT: so many directories of 256 KiB, in any places
+random_file() { dd if=/dev/urandom of="$1" bs=1M count="$2" iflag=count_bytes,fullblock status=none; } # PATH SIZE
+scatter() { # scatter NAME COUNT: so many directories of 256 KiB, in any places
 	local i
 	for i in $(seq "$2"); do mkdir -p "$A/$1$i" && random_file "$A/$1$i/f" 256K || return; done
 }

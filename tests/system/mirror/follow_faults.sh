@@ -25,7 +25,7 @@ keep_changing() {
 	local n=0
 	while [ -e "$T/changing" ]; do
 		n=$((n + 1))
-		at a mput d1/count $n d2/count $n d3/count $n d4/count $n || true
+		at a mput d{1..4}/count=$n || true
 		mv "$A"/d?/token "$A/d$((n % 4 + 1))/"
 		random_file "$A/d$((n % 4 + 1))/f$((n % 7))" $((RANDOM * 16))
 		pass_seconds 0.1
@@ -38,7 +38,7 @@ shows_one_moment() { # shows_one_moment DIR
 move_a_shard() { # move_a_shard SITE GROUPS
 	local shard group
 	read -r shard group < <(at "$1" shards -o json |
-		jq -r "[.shards[] | select(.group > 0)] | .[$RANDOM % length] | \"\(.id) \(.group)\"")
+		jq -r "[.shards[] | select(.group > 0)] | .[$RANDOM % length] | \"\(.shard) \(.group)\"")
 	at "$1" shards move "$shard" $((group % $2 + 1)) --wait
 }
 follow_a() { start_follower b --foreground --from "$(endpoints_of a)" --every 1s --keep 20m --rate 2M; }
@@ -48,7 +48,7 @@ test_kills_and_moves() {
 	sites_up 3
 	mkdir "$A"/d{1..4}
 	touch "$A/d1/token" "$T/changing"
-	at a mput d1/count 0 d2/count 0 d3/count 0 d4/count 0
+	at a mput d{1..4}/count=0
 	keep_changing &
 	writer=$!
 	follow_a
@@ -59,8 +59,14 @@ test_kills_and_moves() {
 		2) kill_node_at b $((RANDOM % 3 + 1)) ;;
 		3) move_a_shard a 3 ;;
 		4) move_a_shard b 2 ;;
-		5) for dir in 1 2 3; do kill_node_at b $dir; done && site_up b ;;
-		0) stop_follower KILL && follow_a ;;
+		5)
+			for dir in 1 2 3; do kill_node_at b $dir; done
+			site_up b
+			;;
+		0)
+			stop_follower KILL
+			follow_a
+			;;
 		esac
 		until_true 120 has_stepped_since "$(latest_step)"
 		at b mirror verify
@@ -79,14 +85,13 @@ test_kills_and_moves() {
 
 # Node 1 has missed what the others stored, and is all that is left.
 rescue_from_the_past() { # rescue_from_the_past SITE
-	local command
-	mapfile -d '' command <"/proc/$(cut -d' ' -f1 "$T/$1/data/n1.pid")/cmdline"
 	kill_node_at "$1" 1
 	scatter "missed-by-$1" 8
 	step
 	kill_node_at "$1" 2
 	kill_node_at "$1" 3
-	"$PAXFS" "${command[@]:1}" >>"$T/$1/data/n1.log" 2>&1 3>&- &
+	"$PAXFS" node --id 1 --data "$T/$1/data/n1" --listen "$(endpoints_of "$1" | cut -d, -f1)" --store-owner "$UID" \
+		>>"$T/$1/data/n1.log" 2>&1 3>&- &
 	echo $! >"$T/$1/survivor.pid"
 	until_true 60 at "$1" rescue --dead 2,3 --yes
 }
@@ -119,7 +124,7 @@ small_sites() { # small_sites MIB-OF-A MIB-OF-B
 
 test_a_full_standby() {
 	local before
-	small_sites 900 300
+	small_sites 900 260
 	before=$(latest_step)
 	random_file "$A/large" $(($(free_mib "$T/b") + 1))M
 	refuses 1 'standby is full' step
@@ -133,7 +138,7 @@ test_a_full_standby() {
 
 test_a_full_source() {
 	local mib
-	small_sites 400 900
+	small_sites 520 1200
 	mib=$(($(free_mib "$A") * 6 / 10))
 	random_file "$A/old" ${mib}M
 	step

@@ -11,14 +11,14 @@ EXCHANGE='s/^a1#/b1#/; t; s/^b1#/a1#/; s/10.0.0.2/10.0.0.1/'
 
 # ---- the page ----
 
-without_figures() { sed -E 's/mirror-.*conf//; s/[0-9][0-9a-zA-Z.]*/N/g; s/; note: .*//'; }
+without_figures() { sed -E 's/mirror-.*conf//; s/[0-9][0-9a-zA-Z.]*/N/g'; }
 answers() { # answers MACHINE COMMAND: its output ends as $T/expected does
 	on "$1" "$2" <"$T/token" >"$T/said" 2>&1 || ! cat "$T/said" || return
 	diff <(without_figures <"$T/expected") <(tail -n "$(wc -l <"$T/expected")" "$T/said" | without_figures)
 }
 type_line() { # type_line MACHINE COMMAND: a token goes to the next command
 	echo "$1# $2"
-	{ [[ $2 = 'paxfs mirror' || $2 = 'paxfs health' ]] && until_true 120 answers "$@"; } || answers "$@"
+	{ [ "$2" = 'paxfs mirror' ] && until_true 120 answers "$@"; } || answers "$@"
 	cat "$T/said" >>"$T/all"
 	[[ $2 = *'access grant'* ]] || : >"$T/said"
 	grep -E '^[^ ]{100,}$' "$T/said" >"$T/token" || true
@@ -105,13 +105,15 @@ test_a_standby() {
 	type_steps 'Read the standby'
 	on b1 paxfs mirror follow --every 2s </dev/null
 }
-warns() { on "$1" paxfs health | grep 'WARNING.*behind'; }
+lag_warns() { # lag_warns MACHINE true|false
+	on "$1" paxfs health -o json | jq -en "input | .mirror_lag_seconds and any(.findings[]; .trouble == \"mirror\") == $2"
+}
 test_a_dead_service_shows_until_a_reboot() {
 	on b1 'systemctl stop "paxfs-mirror@*"'
-	for m in a1 b1; do until_true 60 warns $m; done
+	for m in a1 b1; do until_true 60 lag_warns $m true; done
 	power_off b1
 	power_on b1
-	for m in b1 a1; do until_true 120 on $m paxfs health; done
+	for m in b1 a1; do until_true 120 lag_warns $m false; done
 }
 has_mirrored() { [ "$(count_in b1 /mnt/latest)" -ge "$1" ]; }
 test_the_loss_of_the_source() {

@@ -575,7 +575,7 @@ static void compare_random_states(struct fsx_mount *m)
 
 static void a_scope_never_changes_a_diff_of_random_histories(void)
 {
-	for (uint64_t seed = 1; seed <= 12; seed++)
+	for (uint64_t seed = 1; seed <= 20; seed++)
 		fsc_run_on(fsx_new(4, seed), compare_random_states);
 }
 

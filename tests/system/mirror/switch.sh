@@ -102,7 +102,7 @@ test_a_planned_switch_loses_no_queued_change() {
 	at a mirror verify
 }
 
-has_claims() { at a locks | grep ^claim; }
+has_claims() { [ "$(mount_figure "$MNT2" claims)" -gt 0 ]; } # `paxfs locks` would end them
 test_a_demotion_waits_for_a_silent_mount() {
 	local n=0 mount writer state
 	new_sites

@@ -7,7 +7,6 @@
 #include <sys/stat.h>
 
 #include "base/limits.h"
-#include "base/siphash.h"
 #include "base/slice.h"
 #include "fs/fs.h"
 #include "txn/txn.h"
@@ -247,7 +246,6 @@ int fs__system_decode(struct slice value, struct fs_system *out);
 
 /* ---- hashing ---- */
 
-#define fs__siphash siphash
 uint64_t fs__name_digest(const uint8_t key[16], fs_ino dir, struct slice name);
 uint64_t fs__name_hash(uint64_t digest); /* the part that keys and cookies have */
 

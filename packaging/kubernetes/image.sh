@@ -17,7 +17,7 @@ chmod 755 "$tmp"
 install -D -m 644 -t "$tmp/debs" "${@:3}"
 debs=("$tmp"/debs/*)
 
-sources | bootstrap "$VERSION_CODENAME" "$tmp/root" --variant=essential "${debs[@]/#/--include=}" \
+sources | bootstrap "$VERSION_CODENAME" "$tmp/root" --variant=essential --include=curl,jq "${debs[@]/#/--include=}" \
 	--setup-hook="cp -r --parents '$tmp/debs' '$tmp/root'" --customize-hook="rm -r '$tmp/root$tmp'" \
 	--dpkgopt={force-unsafe-io,path-exclude=/usr/share/{doc,info,locale,man}/\*,path-include=\*/copyright} \
 	>"$tmp/log" 2>&1 || { cat "$tmp/log" >&2 && exit 1; }

@@ -1,4 +1,7 @@
-.PHONY: deb-csi image
+.PHONY: deb-csi image manifest
+manifest: ## Generate packaging/kubernetes/paxfs.yaml from the chart (needs helm)
+	@text=$$(packaging/kubernetes/manifest.sh) && printf '%s\n' "$$text" >packaging/kubernetes/paxfs.yaml
+
 deb-csi: csi ## Build the Debian package paxfs-csi in DEB_DIR=. (after ./deps.sh csi)
 	@packaging/deb.sh --csi $(VERSION) $(DEB_DIR) $(MAKE) --no-print-directory BUILD=$(BUILD) PREFIX=/usr install-csi
 

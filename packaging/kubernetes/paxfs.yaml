@@ -1,17 +1,24 @@
 # The paxfs driver. The manual's page kubernetes.md shows how to fill in the image, and to make the two Secrets.
+# `make manifest` generates this file from packaging/helm/paxfs.
 apiVersion: v1
 kind: Namespace
 metadata:
   name: paxfs
   labels: {pod-security.kubernetes.io/enforce: privileged}
 ---
-apiVersion: storage.k8s.io/v1
-kind: CSIDriver
-metadata: {name: paxfs.csi}
+# GKE admits critical pods only to a namespace that has a quota for them.
+apiVersion: v1
+kind: ResourceQuota
+metadata: {name: critical-pods, namespace: paxfs}
 spec:
-  attachRequired: false
-  fsGroupPolicy: File
-  volumeLifecycleModes: [Persistent]
+  hard: {pods: 1G}
+  scopeSelector:
+    matchExpressions:
+      - {scopeName: PriorityClass, operator: In, values: [system-node-critical, system-cluster-critical]}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: controller, namespace: paxfs}
 ---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
@@ -19,6 +26,22 @@ metadata: {name: paxfs}
 provisioner: paxfs.csi
 reclaimPolicy: Delete
 allowVolumeExpansion: true
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: paxfs-controller}
+rules:
+  - {apiGroups: [""], resources: [persistentvolumes], verbs: [list, create, patch, delete]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [patch]}
+  - {apiGroups: [""], resources: [events], verbs: [create]}
+  - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [list]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: paxfs-controller}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: paxfs-controller}
+subjects: [{kind: ServiceAccount, name: controller, namespace: paxfs}]
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -31,7 +54,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       hostNetwork: true
-      nodeSelector: {kubernetes.io/os: linux}
+      nodeSelector: {"kubernetes.io/os":"linux"}
       priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 300
       tolerations: [{operator: Exists}]
@@ -44,7 +67,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 1000000000 # never kill it
-          resources: {requests: {cpu: 10m, memory: 16Mi}}
+          resources: {"requests":{"cpu":"10m","memory":"16Mi"}}
           securityContext: {privileged: true}
           volumeMounts:
             - {name: kubelet, mountPath: /var/lib/kubelet, mountPropagation: HostToContainer}
@@ -64,9 +87,10 @@ spec:
     metadata: {labels: {app: node}}
     spec:
       automountServiceAccountToken: false
+      dnsPolicy: ClusterFirstWithHostNet
       hostNetwork: true
       hostPID: true # a mount looks up its callers in /proc
-      nodeSelector: {kubernetes.io/os: linux}
+      nodeSelector: {"kubernetes.io/os":"linux"}
       priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 300
       tolerations: [{operator: Exists}]
@@ -88,54 +112,40 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 1000000000 # never kill it
-          resources: {requests: {cpu: 100m, memory: 128Mi}}
+          resources: {"requests":{"cpu":"100m","memory":"128Mi"}}
           securityContext: {privileged: true}
           volumeMounts:
             - {name: key, mountPath: /secret, readOnly: true}
             - {name: kubelet, mountPath: /var/lib/kubelet, mountPropagation: Bidirectional}
             - {name: state, mountPath: /run/paxfs-csi}
       volumes:
-        - {name: key, secret: {secretName: mount-key, defaultMode: 0400}}
+        - {name: key, secret: {secretName: mount-key, items: [{key: key, path: key}], defaultMode: 0400}}
         - {name: kubelet, hostPath: {path: /var/lib/kubelet, type: Directory}}
         - {name: state, hostPath: {path: /run/paxfs-csi, type: DirectoryOrCreate}}
----
-apiVersion: v1
-kind: ServiceAccount
-metadata: {name: controller, namespace: paxfs}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata: {name: paxfs-controller}
-rules:
-  - {apiGroups: [""], resources: [persistentvolumes], verbs: [list, create, patch, delete]}
-  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list]}
-  - {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [patch]}
-  - {apiGroups: [""], resources: [events], verbs: [create]}
-  - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [list]}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata: {name: paxfs-controller}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: paxfs-controller}
-subjects: [{kind: ServiceAccount, name: controller, namespace: paxfs}]
 ---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: controller, namespace: paxfs}
 spec:
+  replicas: 2
   selector: {matchLabels: {app: controller}}
   template:
     metadata: {labels: {app: controller}}
     spec:
-      nodeSelector: {kubernetes.io/os: linux}
+      nodeSelector: {"kubernetes.io/os":"linux"}
       serviceAccountName: controller
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          labelSelector: {matchLabels: {app: controller}}
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
       containers:
         - name: controller
           image: "@IMAGE@"
           command: [paxfs-csi, controller, --prefix, /kubernetes]
           env:
             - {name: PAXFS_KEY_FILE, value: /secret/key}
-          resources: {requests: {cpu: 10m, memory: 64Mi}}
+          resources: {"requests":{"cpu":"10m","memory":"64Mi"}}
           # It runs as root, because a key file must belong to its reader.
           securityContext:
             allowPrivilegeEscalation: false
@@ -145,4 +155,12 @@ spec:
           volumeMounts:
             - {name: key, mountPath: /secret, readOnly: true}
       volumes:
-        - {name: key, secret: {secretName: admin-key, defaultMode: 0400}}
+        - {name: key, secret: {secretName: admin-key, items: [{key: key, path: key}], defaultMode: 0400}}
+---
+apiVersion: storage.k8s.io/v1
+kind: CSIDriver
+metadata: {name: paxfs.csi}
+spec:
+  attachRequired: false
+  fsGroupPolicy: File
+  volumeLifecycleModes: [Persistent]

@@ -6,7 +6,7 @@
 #   cluster.sh inside SHARE COMMAND...     runs another command in that cluster
 #
 # SHARE is /share on all nodes, and SHARE/bin is /sbin. The nodes log to SHARE/log. NODES=2 adds a node.
-# Pods reach the nodes at 10.88.0.1. There is no DNS, no kube-proxy, and no limit on a pod's memory or CPU.
+# Pods reach the nodes and DNS at 10.88.0.1. There is no kube-proxy, and no limit on a pod's memory or CPU.
 set -euo pipefail
 SELF=$(realpath "$0")
 ADDRESS=10.88.0.1
@@ -29,7 +29,7 @@ daemon() { "${@:2}" </dev/null >"/share/log/$1" 2>&1 & }
 
 tools() {
 	local packages=(containerd runc containernetworking-plugins busybox-static docker-registry skopeo podman)
-	local programs=(etcd kube-{apiserver,controller-manager,scheduler} kubelet kubectl) found
+	local programs=(etcd kube-{apiserver,controller-manager,scheduler} kubelet kubectl helm coredns) found
 	mkdir -p "$1"
 	cd "$1"
 	if [ ! -d debian ]; then
@@ -46,7 +46,7 @@ tools() {
 	elif ! PATH=conda/bin type -P "${programs[@]}" >/dev/null; then
 		command -v micromamba >/dev/null || { echo "PATH needs micromamba, or all of: ${programs[*]}" >&2 && exit 1; }
 		micromamba create -qy -r "$PWD/cache" -p "$PWD/conda" --override-channels -c conda-forge \
-			kubernetes-server=1.34 kubernetes-client=1.34 etcd
+			kubernetes-server=1.34 kubernetes-client=1.34 etcd kubernetes-helm coredns
 		rm -r cache
 	fi
 }
@@ -153,6 +153,16 @@ control_plane() {
 	daemon controllers kube-controller-manager --kubeconfig config --leader-elect=false --secure-port 0 \
 		--root-ca-file cert --service-account-private-key-file key --flex-volume-plugin-dir /var/flex
 	daemon scheduler kube-scheduler --kubeconfig config --leader-elect=false --secure-port 0
+	cat >Corefile <<-END
+		cluster.local {
+			kubernetes {
+				kubeconfig $KUBECONFIG
+				ttl 30
+			}
+			cache 30
+		}
+	END
+	daemon dns coredns -conf Corefile
 	cd /
 }
 
@@ -192,7 +202,8 @@ node() { # node NUMBER: in mount, pid, cgroup and host name namespaces of its ow
 		containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
 		port: $((10300 + $1))
 		healthzPort: 0
-		clusterDNS: [127.0.0.1]
+		clusterDNS: [$ADDRESS]
+		clusterDomain: cluster.local
 		authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}
 		authorization: {mode: AlwaysAllow}
 		protectKernelDefaults: true
@@ -216,6 +227,14 @@ node() { # node NUMBER: in mount, pid, cgroup and host name namespaces of its ow
 	done
 }
 
+add_node() { # add_node NUMBER
+	echo "127.0.0.1 node$1" >>/etc/hosts
+	mkdir "/sys/fs/cgroup/node$1"
+	# shellcheck disable=SC2016 # expanded inside
+	daemon "node$1" setsid sh -c 'cd / && echo $$ >/sys/fs/cgroup/node$0/cgroup.procs &&
+		exec unshare --mount --pid --cgroup --uts --fork --mount-proc bash /kubernetes-cluster.sh node $0' "$1"
+}
+
 abort_mounts() { # a process that waits for a FUSE answer would outlive SIGKILL
 	local pid
 	for pid in $(pgrep -x containerd); do
@@ -228,11 +247,12 @@ cluster() {
 	trap 'exit 1' TERM
 	rm -f /share/log/*
 	ip link set lo up
+	echo 1 >/proc/sys/net/ipv4/ip_forward # of this namespace
 	ip address add $ADDRESS/32 dev lo
 	ip address add 10.96.0.1/32 dev lo # the service "kubernetes"
 	for n in 1 2 3; do ip address add "10.0.0.$n/32" dev lo; done # for the store
 	hostname control
-	echo "127.0.0.1 localhost control registry.example $(seq -s ' ' -f node%g "$NODES")" >/etc/hosts
+	echo '127.0.0.1 localhost control registry.example' >/etc/hosts
 	echo 'nameserver 127.0.0.1' >/etc/resolv.conf
 	echo 'root:x:0:0::/root:/bin/sh' >/etc/passwd
 	ln -s /usr/lib/os-release /etc/
@@ -244,12 +264,7 @@ cluster() {
 	printf '%s\n' /tools/debian/usr/lib/*-linux-gnu >/etc/ld.so.conf
 	ldconfig -X
 	registry
-	for n in $(seq "$NODES"); do
-		mkdir "/sys/fs/cgroup/node$n"
-		# shellcheck disable=SC2016 # expanded inside
-		daemon "node$n" sh -c 'echo $$ >/sys/fs/cgroup/node$0/cgroup.procs &&
-			exec unshare --mount --pid --cgroup --uts --fork --mount-proc bash /kubernetes-cluster.sh node $0' "$n"
-	done
+	for n in $(seq "$NODES"); do add_node "$n"; done
 	control_plane
 	for n in $(seq "$NODES"); do await 120 kubectl wait --for condition=Ready "node/node$n"; done
 	await 120 kubectl get serviceaccount default
@@ -260,5 +275,6 @@ cluster() {
 case ${1:-} in
 tools | run | inside) "$@" ;;
 enter | cluster | node) [ $$ = 1 ] && "$@" ;; # only as the first process of a new namespace
+add_node) [ "$SELF" = /kubernetes-cluster.sh ] && "$@" ;; # only in a cluster
 *) sed -n '2,9s/^# \?//p' "$SELF" >&2 && exit 2 ;;
 esac

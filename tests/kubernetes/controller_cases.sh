@@ -262,7 +262,7 @@ test_it_verifies_the_server_and_rereads_the_token() {
 }
 
 test_end() {
-	kubectl -n paxfs scale deployment/controller --replicas 1
+	kubectl -n paxfs scale deployment/controller --replicas 2
 	kubectl -n paxfs rollout status --timeout 120s deployment/controller
 }
 run_tests

@@ -48,13 +48,19 @@ path_of() { kubectl get pvc "$1" -o 'jsonpath=/kubernetes/{.spec.volumeName}'; }
 
 # ---- nodes and the driver ----
 
+add_nodes() { # add_nodes NUMBER...
+	local n
+	for n; do /kubernetes-cluster.sh add_node "$n" 3>&-; done
+	for n; do soon kubectl wait --for condition=Ready "node/node$n"; done
+}
 kubelet_of() { pgrep -x kubelet | grep -Fxf "/sys/fs/cgroup/$1/cgroup.procs"; }
 on() { nsenter --mount --pid --uts --target "$(kubelet_of "$1")" "${@:2}"; }
 mounts_on() { on "$1" sed -n '/ fuse\.paxfs/p' /proc/mounts; }
 driver() { kubectl -n paxfs "$@"; }
 driver_is_steady() {
-	driver get pods -o json |
-		jq -e '[.items[] | .status.containerStatuses[0].ready and .metadata.deletionTimestamp == null] | all and length == 5'
+	driver get pods -l app!=store -o json |
+		jq -e --argjson nodes "$(kubectl get nodes -o name | wc -l)" \
+			'[.items[] | .status.containerStatuses[0].ready and .metadata.deletionTimestamp == null] | all and length == 2 * $nodes + 2'
 }
 await_driver() { { driver rollout status --timeout $((2 * WAIT_S))s daemonset/node || ! explain; } && soon driver_is_steady; }
 container_of() { # container_of NODE anchor|node

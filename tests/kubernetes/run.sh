@@ -16,7 +16,7 @@ share() { # the cluster sees nothing else of this tree
 	install -CD -t "$SHARE/bin" "$BUILD"/paxfs{,-csi}
 	ln -sf paxfs "$SHARE/bin/mount.paxfs"
 	mkdir -p "$SHARE/tree/build"
-	cp -r --remove-destination --parents docs/kubernetes.md {packaging,tests}/kubernetes tests/system/lib/lib.sh "$SHARE/tree"
+	cp -r --remove-destination --parents docs/kubernetes.md {packaging,tests}/kubernetes packaging/helm tests/system/lib/lib.sh "$SHARE/tree"
 }
 inside() {
 	"$cluster" inside "$SHARE" ONLY="${ONLY:-}" "$@" 9>&-

@@ -203,8 +203,13 @@ static bool keep_snapshots(struct site_round *r)
 
 /* ---- space ---- */
 
+/* On a standby, these are the older steps that backups read. */
 static bool is_for_mirror(const struct site_round *r, const struct kv_snap *s)
 {
+	if (kv_site_is_standby(&r->sites->own))
+		return s->id != r->sites->own.latest_id && kv__sites_need(r->sites, s);
+	if (r->sites->own.state != KV_SITE_SOURCE) /* it changes no more, and a switch needs its bases */
+		return false;
 	return s->state != KV_SNAP_DROPPING && s->state != KV_SNAP_FAILED &&
 	       (kv__snap_is_patient(r->k, s) || kv__sites_need(r->sites, s));
 }
@@ -232,6 +237,8 @@ static bool drop_for_space(struct site_round *r, const struct kv_snap *s)
 	struct kv_follower *f = follower_of(r, s);
 	int err;
 
+	if (kv_site_is_standby(&r->sites->own)) /* it then expires as any step does */
+		return kv__sites_give_up(r->c, r->sites, s->id) == 0;
 	if (s->state == KV_SNAP_PENDING) {
 		if (s->kind == KV_SNAP_BASE)
 			(void)fail(r, s, ERR_NOSPACE);
@@ -252,7 +259,6 @@ static bool drop_for_space(struct site_round *r, const struct kv_snap *s)
 	return true;
 }
 
-/* A demoted store changes no more, and a switch needs its bases. */
 static bool keep_space(struct site_round *r)
 {
 	uint64_t now_ns = env_mono_ns(r->c->cfg.env);
@@ -260,7 +266,7 @@ static bool keep_space(struct site_round *r)
 
 	for (uint32_t i = 0; i < r->list->count; i++)
 		any |= is_for_mirror(r, &r->list->items[i]);
-	if (!any || r->sites->own.state != KV_SITE_SOURCE || now_ns < r->k->space_ns)
+	if (!any || now_ns < r->k->space_ns)
 		return false;
 	any = lacks_space(r);
 	for (uint32_t i = 0; any && i < r->list->count; i++)

@@ -120,7 +120,8 @@ static int prepare_steps(struct mount *mt, struct kv_snaps *list, struct step_ke
 		int err;
 
 		k->published |= k->kind == KV_SNAP_STEP || k->id == list->latest_id;
-		if (k->kind == KV_SNAP_TEMPORARY || strcmp(k->name, SNAPSHOT_LATEST) == 0)
+		if (k->kind == KV_SNAP_TEMPORARY || strcmp(k->name, SNAPSHOT_LATEST) == 0 ||
+		    (mt->cfg->options->exported && !k->published))
 			k->state = KV_SNAP_PENDING;
 		if (k->state != KV_SNAP_READY || (s && s->pinned.id == k->id))
 			continue;

@@ -44,7 +44,8 @@ struct kv_site {
 	uint32_t number, source_number; /* of the two clusters */
 	uint32_t renumber;		/* this cluster must first reach that number */
 	uint64_t last_id;		/* the snapshot that `demote` has taken */
-	bool final;			/* `base` is the last state of a demoted source */
+	bool final;			/* `base` is the last state of a source that yields to us */
+	uint8_t successor[KV_CLUSTER_ID_SIZE]; /* the standby that `demote` has chosen; or zeros */
 	uint8_t cursor[KEY_SIZE_MAX + 1];
 	uint32_t cursor_len;
 	uint8_t notes[KV_SITE_NOTES_MAX];

@@ -11,6 +11,7 @@ enum mirror_phase {	  /* kv_site.phase: what the live keys are. These numbers ar
 	MIRROR_COPYING,	  /* `next` below the cursor; from there on, each is `base` or `next` */
 	MIRROR_COMPARING, /* `next` below the cursor; from there on, anything */
 	MIRROR_TORN,	  /* anything */
+	MIRROR_OWN,	  /* those of its time as a source, until the cluster number rises */
 };
 
 struct mirror { /* the caller sets the first part, and zeroes the rest */
@@ -40,6 +41,8 @@ int mirror_connect(struct mirror *mi, struct msg *m);
  * `standby`. After a rescue the phase is TORN. ERR_INVAL: the store is no standby.
  * ERR_LOCKED: another program has taken over from this one, and its session lives. */
 int mirror_take_over(struct mirror *mi, struct msg *m);
+/* The same for a promotion, which copies nothing: it needs no new number, and so not all nodes. */
+int mirror_take_over_as_is(struct mirror *mi, struct msg *m);
 /* Ends the session. Call it after each error of a writer: one of its writes may be under way. */
 void mirror_close(struct mirror *mi);
 

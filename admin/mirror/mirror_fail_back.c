@@ -102,7 +102,8 @@ static int become_standby(struct mirror *mi, const struct kv_snap *latest, const
 
 	CHECK(latest->id != 0);
 	s->state = KV_SITE_STANDBY;
-	s->phase = MIRROR_TORN;
+	s->phase = MIRROR_OWN;
+	s->number = KV_CLUSTER_NUMBER(kv_client_layout(mi->standby)->version);
 	s->final = false;
 	s->latest_id = latest->id;
 	s->base = (struct kv_site_step){base->id, base->time_ns};

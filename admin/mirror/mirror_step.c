@@ -30,10 +30,10 @@ static bool has_had_step(const struct kv_site *s)
 	return s->latest_id || s->base.source_id;
 }
 
-static bool is_final(const struct kv_site *theirs, struct kv_site_step step)
+static bool is_final(const struct mirror *mi, const struct kv_site *theirs, struct kv_site_step step)
 {
 	return theirs->state == KV_SITE_DEMOTED && theirs->last_id &&
-	       step.source_id >= theirs->last_id;
+	       step.source_id >= theirs->last_id && is_store(mi->standby, theirs->successor);
 }
 
 /* A source that has left the state DEMOTED may have taken writes, or knows a store that does. */
@@ -42,7 +42,7 @@ static int revise_final(struct mirror *mi, const struct kv_site *theirs, struct 
 	struct kv_site *s = &mi->site;
 
 	if (!mi->is_writer || !s->final || !is_store(mi->source, s->source) ||
-	    is_final(theirs, s->base))
+	    is_final(mi, theirs, s->base))
 		return 0;
 	s->final = false;
 	return kv_site_put(mi->standby, s, m);
@@ -263,7 +263,7 @@ static int commit(struct mirror *mi, const struct kv_site *theirs, struct msg *m
 	done.next = (struct kv_site_step){0};
 	done.phase = MIRROR_IDLE;
 	done.cursor_len = 0;
-	done.final = is_final(theirs, done.base);
+	done.final = is_final(mi, theirs, done.base);
 	clear_error(&done);
 	for (uint32_t nth = 1; err == ERR_EXISTS && nth <= KV_SNAPS_MAX; nth++) {
 		name_step(mi, nth);

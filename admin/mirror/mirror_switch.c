@@ -54,6 +54,8 @@ int mirror_check_promotion(const struct kv_site *s, struct msg *m)
 		return msg_set(m, ERR_PERM, "this store is demoted, so its standby may take writes");
 	if (s->state != KV_SITE_STANDBY)
 		return 0;
+	if (s->phase == MIRROR_OWN)
+		return msg_set(m, ERR_PERM, "this store has not begun to follow the other site");
 	if (!s->latest_id && !(s->base.source_id && s->phase == MIRROR_IDLE))
 		return msg_set(m, ERR_STALE, "this standby has no complete copy; see `paxfs mirror`");
 	return s->final ? 0 : msg_set(m, ERR_PERM, "this standby may lack changes of its source");
@@ -102,7 +104,7 @@ static int prepare_files(struct mirror *mi, struct msg *m)
 static int prepare_standby(struct mirror *mi, bool force, struct msg *m)
 {
 	struct msg unused = {""};
-	int err = mirror_take_over(mi, m);
+	int err = mirror_take_over_as_is(mi, m);
 
 	if (!err) /* the last writer may have changed the record */
 		err = permit(mi, force, m);
@@ -110,7 +112,7 @@ static int prepare_standby(struct mirror *mi, bool force, struct msg *m)
 		err = enter(mi, KV_SITE_PROMOTING, m);
 	if (err)
 		return err;
-	err = prepare_files(mi, m);
+	err = mi->site.phase == MIRROR_OWN ? 0 : prepare_files(mi, m);
 	if (err == ERR_NOSPACE || err == ERR_STALE) /* only further steps may help */
 		(void)enter(mi, KV_SITE_STANDBY, &unused);
 	return err;
@@ -123,6 +125,7 @@ static int become_source(struct mirror *mi, struct msg *m)
 	s->final = false;
 	s->writer = s->last_id = s->error_ns = 0;
 	s->error[0] = '\0';
+	memset(s->successor, 0, sizeof(s->successor));
 	mi->is_writer = false;
 	return enter(mi, KV_SITE_SOURCE, m);
 }

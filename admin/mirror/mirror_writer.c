@@ -113,6 +113,15 @@ static int notice_rescue(struct mirror *mi, struct msg *m)
 	return mirror_abandon(mi, m);
 }
 
+static int take_record(struct mirror *mi, struct msg *m)
+{
+	int err = mi->is_writer ? 0 : become_writer(mi, m);
+
+	if (!err && mi->site.phase > MIRROR_OWN)
+		err = msg_set(m, ERR_UNSUPPORTED, "a newer version of paxfs has begun this step");
+	return err ? err : notice_rescue(mi, m);
+}
+
 int mirror_take_over(struct mirror *mi, struct msg *m)
 {
 	int err = mirror_connect(mi, m);
@@ -122,13 +131,23 @@ int mirror_take_over(struct mirror *mi, struct msg *m)
 		if (!err)
 			err = read_site(mi, m);
 	}
-	if (!err && !mi->is_writer)
-		err = become_writer(mi, m);
+	if (!err)
+		err = take_record(mi, m);
 	if (!err && mi->site.renumber > own_number(mi))
 		err = msg_set(m, ERR_BUSY, "the cluster number has not risen yet; try again");
-	if (!err && mi->site.phase > MIRROR_TORN)
-		err = msg_set(m, ERR_UNSUPPORTED, "a newer version of paxfs has begun this step");
-	return err ? err : notice_rescue(mi, m);
+	return err;
+}
+
+int mirror_take_over_as_is(struct mirror *mi, struct msg *m)
+{
+	int err = mirror_connect(mi, m);
+	struct msg unused = {""};
+
+	if (!err && mi->site.renumber > own_number(mi)) {
+		(void)renumber(mi, 0, &unused); /* a cut rise may have halted a minority */
+		err = read_site(mi, m);
+	}
+	return err ? err : take_record(mi, m);
 }
 
 /* ---- undoing ---- */

@@ -82,6 +82,7 @@ static struct slice site_encode(struct buf *out, const struct kv_site *s)
 	enc_bytes(out, slice_of(s->notes, s->notes_len));
 	enc_str(out, s->error);
 	enc_u64(out, s->error_ns);
+	enc_bytes(out, slice_of(s->successor, sizeof(s->successor)));
 	buf_must(out);
 	return buf_slice(out);
 }
@@ -123,6 +124,7 @@ static int site_decode(const struct txn_item *item, struct kv_site *s)
 	s->notes_len = dec_into(&d, s->notes, sizeof(s->notes));
 	dec_text(&d, s->error, sizeof(s->error));
 	s->error_ns = dec_u64(&d);
+	dec_exactly(&d, s->successor, sizeof(s->successor));
 	return d.err ? ERR_CORRUPT : 0;
 }
 

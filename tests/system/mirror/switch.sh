@@ -26,6 +26,7 @@ new_sites() { # new_sites [NODES]
 }
 restart() { site_down "$1" && site_up "$1"; } # its mount then fits its state
 step_back() { at a mirror follow --once --from "$(endpoints_of b)" "$@"; }
+demote() { at "$1" mirror demote --force "${@:2}"; } # beside its mount
 force() { at "$1" mirror promote --force --yes; }
 diverged() { at "$1" snapshot ls -o json | jq -r '.snapshots[].name | select(startswith("diverged-"))'; }
 file_is() { [ "$(at "$1" get file ${3:+--at "$3"})" = "$2" ] || die "$*"; } # file_is SITE TEXT [SNAPSHOT]
@@ -50,7 +51,7 @@ test_refusals() {
 	refuses 1 'not demoted' at b mirror promote
 	refuses 1 'add --yes' at b mirror promote --force
 	grep 'lacks all changes since' "$T/refusal"
-	at a mirror demote
+	demote a
 	until_true 30 health_says a 'is demoted'
 	refuses 1 'still a standby' step_back
 	site_up c --nodes 1 --groups 1
@@ -84,7 +85,7 @@ test_a_planned_switch_loses_no_queued_change() {
 	inode=$(stat -c %i "$A/file")
 	while echo $((++n)) >"$A/queue/$n"; do echo $n; done >"$T/written" 2>"$T/error" &
 	until_true 60 grep -x 50 "$T/written"
-	at a mirror demote
+	demote a
 	wait $!
 	grep Read-only "$T/error"
 	begin=$SECONDS
@@ -102,6 +103,26 @@ test_a_planned_switch_loses_no_queued_change() {
 	at a mirror verify
 }
 
+test_a_planned_switch_waits_for_open_files() {
+	MOUNT_OPTIONS=cache=close new_sites 3
+	exec 9>"$A/file"
+	echo open >&9
+	refuses 1 "still mounted at .*:$A" at a mirror demote
+	printf more >&9
+	exec 9>&-
+	umount "$A"
+	at a mirror demote
+	at b mirror promote
+	file_is b $'open\nmore'
+}
+
+test_a_forced_demotion_fails_the_close() {
+	MOUNT_OPTIONS=cache=close new_sites
+	echo late >"$T/late"
+	demote a
+	refuses 1 closing dd if="$T/late" of="$A/file" conv=notrunc
+}
+
 has_claims() { [ "$(mount_figure "$MNT2" claims)" -gt 0 ]; } # `paxfs locks` would end them
 test_a_demotion_waits_for_a_silent_mount() {
 	local n=0 mount writer state
@@ -114,7 +135,7 @@ test_a_demotion_waits_for_a_silent_mount() {
 	writer=$!
 	until_true 60 has_claims
 	signal_now STOP $mount
-	at a mirror demote &
+	demote a &
 	pass_seconds 20 # twice the timeout of a session whose claim is wanted
 	state=$(at a mirror | head -n 1)
 	kill -CONT $mount
@@ -124,12 +145,23 @@ test_a_demotion_waits_for_a_silent_mount() {
 }
 
 test_a_second_standby_is_left_behind() {
+	local b c
 	new_sites
 	site_up c --nodes 1 --groups 1 --standby
-	at a mirror demote
-	start_follower c --foreground --every 1s --from "$(endpoints_of a)"
+	b=$(at a mirror -o json | jq -r '.standbys[0].store[:8]')
+	at c mirror follow --once --from "$(endpoints_of a)"
+	c=$(at a mirror -o json | jq -r '.standbys[].store[:8]' | grep -v "$b")
+	refuses 1 '--to must name' at a mirror demote
+	refuses 1 '--to must name' demote a --to nobody
+	demote a
+	refuses 1 "demote --to $c" at c mirror promote
+	at a mirror demote --to "$c"
+	refuses 1 "demoted for the standby $c" at a mirror demote --to "$b"
+	start_follower c --foreground --every 1s
 	until_true 60 mirror_is c .final
-	at b mirror promote
+	refuses 1 'not chosen' at b mirror promote
+	mirror_is b '.final | not'
+	force b
 	step_back
 	refuses 1 'standby of another site' at c mirror promote
 	until_true 60 mirror_is c '.final | not'
@@ -137,7 +169,7 @@ test_a_second_standby_is_left_behind() {
 
 test_a_demoted_source_may_be_off() {
 	new_sites
-	at a mirror demote
+	demote a
 	step
 	site_down a
 	at b mirror promote
@@ -173,10 +205,10 @@ test_a_fail_back_keeps_unsent_changes() {
 	echo unsent | tee "$A/file" >"$A/stray"
 	overwrite "$B/large" 100
 	refuses 1 'mirror demote' step_back
-	at a mirror demote
+	demote a
 	step_back -o json | jq -e '.bytes <= 2 * 4 * 32768 and (.compared | not)'
 	file_is a unsent "$(diverged a)"
-	at b mirror demote
+	demote b
 	at a mirror promote
 	until_true 30 same_trees "$A" "$B" # the first mount of a has seen both histories
 	at a snapshot create later
@@ -194,7 +226,7 @@ test_a_backup_after_a_fail_back_is_right() {
 	overwrite "$A/large" 0
 	overwrite "$B/large" 0
 	at a backup "$T/1.tar"
-	at a mirror demote
+	demote a
 	step_back
 	at a backup "$T/2.tar" --base "$T/1.tar"
 	tar -xOf "$T/2.tar" large | cmp - "$B/large"
@@ -207,7 +239,7 @@ test_a_fail_back_without_a_common_snapshot() {
 	force b
 	at a snapshot rm --force "$(mirror_snapshots)"
 	at a put file unsent
-	at a mirror demote
+	demote a
 	step_back -o json | jq -e '.compared and .bytes < 65536'
 	file_is a unsent "$(diverged a)"
 	file_is a first "$(latest_step a)"
@@ -217,7 +249,7 @@ test_a_needless_promotion_is_taken_back() {
 	new_sites
 	force b
 	at b put file drill
-	at b mirror demote --force
+	demote b
 	step -o json | jq -e '.compared | not'
 	file_is b drill "$(diverged b)"
 	at b mirror verify
@@ -228,11 +260,27 @@ test_a_fail_back_needs_all_nodes() {
 	force b
 	at a put file unsent
 	kill_node_at a 3
-	at a mirror demote
+	demote a
 	refuses 1 'node 3 does not answer' step_back
+	force a
+	file_is a unsent
+	at a snapshot rm "$(diverged a)"
+	at a put file again
+	demote a
 	site_up a
 	step_back
+	file_is a again "$(diverged a)"
 	at a mirror verify
+}
+
+test_a_promotion_needs_no_new_number() {
+	new_sites 3
+	at a mirror forget "$(at a mirror -o json | jq -r '.standbys[0].store')" # as if it had gone back in time
+	until_true 30 refuses 1 'no common snapshot' at b mirror verify
+	kill_node_at b 1
+	refuses 1 'node 1 does not answer' step
+	force b
+	file_is b first
 }
 
 small_standby() {
@@ -282,7 +330,7 @@ test_kills_at_any_request() {
 		echo "at write $nth"
 		kills=0
 		at a put file "planned $nth"
-		killed_and_repeated $nth a demote
+		killed_and_repeated $nth a demote --force
 		killed_and_repeated $nth b promote
 		file_is b "planned $nth"
 		step_back
@@ -290,7 +338,7 @@ test_kills_at_any_request() {
 
 		at b put file "unsent $nth"
 		killed_and_repeated $nth a promote --force --yes
-		at b mirror demote
+		demote b
 		killed_and_repeated $nth b follow --once --from "$(endpoints_of a)"
 		file_is b "planned $nth" "$(latest_step)"
 		file_is b "unsent $nth" "$(diverged b)"

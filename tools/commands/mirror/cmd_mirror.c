@@ -11,7 +11,7 @@ static const char help[] =
 	"       paxfs mirror follow [--every TIME] [--keep TIME] [--rate SIZE]\n"
 	"                           [--once | --foreground] [--from ENDPOINTS] [< TOKEN]\n"
 	"       paxfs mirror verify [--repair]\n"
-	"       paxfs mirror demote [--force]\n"
+	"       paxfs mirror demote [--to STANDBY] [--force]\n"
 	"       paxfs mirror promote [--force [--yes]]\n"
 	"       paxfs mirror forget STANDBY\n\n"
 	"A standby is a store at a second site that follows a source in steps. Each\n"
@@ -114,9 +114,12 @@ int cmd_mirror(int argc, char **argv)
 		 .text = &a.key_file, .offers = "@files", .verbs = "follow verify"},
 		{"--repair", "with `verify`: copy what differs, as a new step", .set = &a.repair,
 		 .verbs = "verify"},
+		{"--to STANDBY", "with `demote`: which of several standbys takes over", .text = &a.to,
+		 .verbs = "demote"},
 		{"--force",
 		 "promote without asking the other site, and perhaps\n"
-		 "without its last changes; demote without a standby",
+		 "without its last changes; demote without a standby,\n"
+		 "or beside mounts, whose open files may lose writes",
 		 .set = &a.force, .verbs = "demote promote"},
 		{"-y, --yes", "with `promote --force`: do not ask", .set = &a.yes, .verbs = "promote"},
 		{0}};

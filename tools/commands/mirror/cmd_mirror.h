@@ -9,7 +9,7 @@ struct mirror_args {
 	struct cli_client_options o;
 	char **words; /* after the subcommand */
 	int word_count;
-	const char *from, *key_file;
+	const char *from, *key_file, *to;
 	uint64_t every_ns, keep_ns, rate;
 	bool has_keep, has_rate;
 	bool once, foreground, is_service, repair, force, yes;

@@ -6,12 +6,17 @@
 #include "admin/mirror/mirror_switch.h"
 #include "base/err.h"
 #include "base/u64.h"
+#include "tools/cli/sessions.h"
 #include "tools/commands/mirror/mirror_link.h"
 #include "tools/commands/monitor/top.h"
 #include "tools/output/json_out.h"
 
 #define LAST_LOOK_NS (3 * NS_PER_S) /* at a source whose last state is here; it may be off by now */
 #define LAST_STEPS   2u		    /* the first one may have begun before the demotion */
+
+#define MOUNT_LOOKS   20u
+#define MOUNT_LOOK_NS (100 * NS_PER_MS)
+#define MOUNTS_NAMED  3u
 
 struct change {
 	struct cli_session *session;
@@ -51,32 +56,102 @@ static struct msg moment(uint64_t time_ns)
 	return m;
 }
 
+static bool is_named(const struct kv_follower *f, const char *word)
+{
+	char id[33];
+
+	cluster_id_text(f->store, id);
+	return strlen(word) >= 8 && strncmp(id, word, strlen(word)) == 0;
+}
+
 /* ---- demote ---- */
 
-/* The command may have been typed at the wrong store. */
-static int check_mirrored(struct mirror *mi, struct msg *m)
+/* Only a mount knows its pending writes, and only its kernel the changed pages of mappings.
+ * A mount's session is named HOST:PATH, and may end a moment after `umount`. */
+static int check_unmounted(const struct change *c, struct msg *m)
 {
-	struct kv_followers all = {0};
-	int err = kv_followers_list(mi->standby, &all, m);
-	bool mirrored = false;
+	struct cli_session s = *c->session;
+	uint32_t mounts, looks = 0;
+	struct session_list l;
+	int err;
 
-	for (uint32_t i = 0; !err && i < all.count; i++)
-		mirrored |= all.items[i].base_time_ns != 0;
+	s.client = c->mirror.standby;
+	do {
+		err = sessions_read(&s, &l);
+		msg_set(m, 0, "the store is still mounted at ");
+		mounts = 0;
+		for (uint32_t i = 0; i < l.count; i++)
+			if (strchr(l.v[i].name, ':') && ++mounts <= MOUNTS_NAMED)
+				msg_add(m, "%s%.100s", mounts > 1 ? ", " : "", l.v[i].name);
+		sessions_release(&l);
+	} while (mounts > 0 && ++looks < MOUNT_LOOKS && (err = fiber_sleep(MOUNT_LOOK_NS)) == 0);
+	if (err || mounts == 0)
+		return mirror_blame(m, err, "source");
+	if (mounts > MOUNTS_NAMED)
+		msg_add(m, " and %u more (see `paxfs clients`)", mounts - MOUNTS_NAMED);
+	msg_add(m, ": unmount it first. With --force, open files and mappings lose their unsent writes");
+	return ERR_INVAL;
+}
+
+/* A standby without a copy does not count: the command may have been typed at the wrong store. */
+static int find_successor(const struct change *c, uint8_t out[KV_CLUSTER_ID_SIZE], struct msg *m)
+{
+	const char *to = c->args->to;
+	const uint8_t *last = NULL;
+	struct kv_followers all = {0};
+	int err = kv_followers_list(c->mirror.standby, &all, m);
+	uint32_t found = 0;
+
+	for (uint32_t i = 0; i < all.count; i++) {
+		const struct kv_follower *f = &all.items[i];
+
+		if (!f->base_time_ns || (to && !is_named(f, to)))
+			continue;
+		found += !last || memcmp(last, f->store, sizeof(f->store)) != 0;
+		last = f->store;
+	}
+	if (last && found == 1)
+		memcpy(out, last, KV_CLUSTER_ID_SIZE);
 	kv_followers_release(&all);
-	if (err || mirrored)
+	if (err || found == 1 || (!to && (c->args->force || c->mirror.site.state != KV_SITE_SOURCE)))
 		return err;
+	if (found > 1 || to)
+		return msg_set(m, ERR_INVAL,
+			       "--to must name one standby with a copy; `paxfs mirror` lists the ids");
 	return msg_set(m, ERR_INVAL,
 		       "no standby has a copy of this store; --force stops its writes all the same");
+}
+
+/* The choice stands until this store is promoted again: its successor may take writes already. */
+static int prepare_demotion(struct change *c, struct msg *m)
+{
+	static const uint8_t none[KV_CLUSTER_ID_SIZE];
+	struct kv_site *s = &c->mirror.site;
+	char id[33];
+	int err;
+
+	if (memcmp(s->successor, none, sizeof(none)) != 0) {
+		cluster_id_text(s->successor, id);
+		if (c->args->to && strncmp(id, c->args->to, strlen(c->args->to)) != 0)
+			return msg_set(m, ERR_INVAL, "this store is demoted for the standby %.8s", id);
+		return 0;
+	}
+	err = find_successor(c, s->successor, m);
+	if (!err && s->state != KV_SITE_SOURCE)
+		return kv_site_put(c->mirror.standby, s, m);
+	return err || c->args->force ? err : check_unmounted(c, m);
 }
 
 static int demote(struct change *c)
 {
 	struct mirror *mi = &c->mirror;
 	struct msg m = {""};
-	int err = mi->site.state == KV_SITE_SOURCE && !c->args->force ? check_mirrored(mi, &m) : 0;
+	int err = kv_site_is_standby(&mi->site) ? 0 : prepare_demotion(c, &m);
 
-	if (!err)
-		err = mirror_demote(mi, &m);
+	if (err)
+		return cli_failure(c->session, err, &m);
+	m.text[0] = '\0';
+	err = mirror_demote(mi, &m);
 	if (err == ERR_WOULD_BLOCK)
 		cli_error(0, "waiting for mounts to store their changes; `paxfs locks` names them");
 	while (err == ERR_WOULD_BLOCK)
@@ -96,11 +171,12 @@ int mirror_run_demote(struct cli_session *s, void *ctx)
 
 /* ---- promote ---- */
 
-/* ERR_PERM: the source answers, and is not demoted. */
+/* ERR_PERM: the source answers, and is not demoted for this standby. */
 static int take_last_step(struct mirror *mi, struct msg *m)
 {
 	struct kv_site theirs;
 	int err = kv_site_get(mi->source, &theirs, m);
+	char id[33];
 
 	if (!err && kv_site_is_standby(&theirs))
 		return msg_set(m, ERR_INVAL, "the source has become the standby of another site");
@@ -109,7 +185,12 @@ static int take_last_step(struct mirror *mi, struct msg *m)
 			       "the source is not demoted: run `paxfs mirror demote` there first");
 	for (uint32_t i = 0; !err && i < LAST_STEPS && (i == 0 || !mi->site.final); i++)
 		err = mirror_step(mi, m);
-	return err;
+	if (err || mi->site.final)
+		return err;
+	cluster_id_text(kv_client_layout(mi->standby)->cluster, id);
+	return msg_set(m, ERR_PERM,
+		       "the source has not chosen this standby: run `paxfs mirror demote --to %.8s` "
+		       "there. If the chosen one is lost, use --force", id);
 }
 
 static int catch_up(struct change *c, struct msg *m)
@@ -152,7 +233,7 @@ static int confirm(const struct change *c)
 	uint64_t now_ns = env_wall_ns(fiber_env()), lag_ns = now_ns - u64_min(now_ns, s->base.time_ns);
 	struct msg then = moment(s->base.time_ns);
 
-	if (s->state == KV_SITE_STANDBY && s->base.time_ns)
+	if (s->state == KV_SITE_STANDBY && s->base.time_ns && s->phase != MIRROR_OWN)
 		fprintf(stderr, "This standby lacks all changes since %s (%s ago).\n", then.text,
 			top_duration((double)lag_ns / 1e9, (char[16]){0}));
 	else if (s->state == KV_SITE_STANDBY)
@@ -228,14 +309,6 @@ int mirror_turn_around(struct mirror *mi, struct msg *m)
 }
 
 /* ---- forget ---- */
-
-static bool is_named(const struct kv_follower *f, const char *word)
-{
-	char id[33];
-
-	cluster_id_text(f->store, id);
-	return strlen(word) >= 8 && strncmp(id, word, strlen(word)) == 0;
-}
 
 static int forget(struct change *c)
 {

@@ -28,9 +28,9 @@ static uint64_t age_ns(const struct status *t, uint64_t time_ns)
 
 static const char *phase_name(const struct kv_site *s)
 {
-	static const char *const names[] = {"idle", "copying", "comparing", "undoing"};
+	static const char *const names[] = {"idle", "copying", "comparing", "undoing", "returning"};
 
-	return s->phase <= MIRROR_TORN ? names[s->phase] : "unknown";
+	return s->phase <= MIRROR_OWN ? names[s->phase] : "unknown";
 }
 
 static uint32_t percent(const struct kv_site *s)

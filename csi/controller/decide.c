@@ -184,7 +184,8 @@ enum decision decide_volume(const struct csi_config *c, const struct kube_object
 			    json_t *volume, struct msg *why)
 {
 	const char *uid = provisioned_for(c, volume);
-	bool fits = uid && has(volume, "spec.claimRef.uid", uid);
+	/* Any claim counts: a populator or a restore binds the volume to a second one. */
+	bool fits = uid && !has(volume, "spec.claimRef.uid", "");
 	bool deletes = has(volume, "spec.persistentVolumeReclaimPolicy", "Delete");
 	bool ending = kube_member(volume, "metadata.deletionTimestamp") != NULL;
 
@@ -197,7 +198,7 @@ enum decision decide_volume(const struct csi_config *c, const struct kube_object
 	if (fits)
 		return decide_released(all, volume, why);
 	msg_set(why, 0,
-		"the files stay, because paxfs has not provisioned them in %s for the last claim: "
+		"the files stay, because paxfs has not provisioned them in %s for a claim: "
 		"delete them and the PersistentVolume yourself",
 		c->prefix);
 	return DECIDE_REFUSE_DELETE;

@@ -188,7 +188,8 @@ static void a_deletion_needs_every_condition(void)
 	CHECK_INT_EQ(released(SPEC("'csi': {'driver': 'nfs'}")), DECIDE_NOTHING);
 	CHECK_INT_EQ(released(METADATA("'annotations': null")), DECIDE_REFUSE_DELETE);
 	CHECK_INT_EQ(released(METADATA("'name': 'static'")), DECIDE_REFUSE_DELETE);
-	CHECK_INT_EQ(released(SPEC("'claimRef': {'uid': '" OTHER "'}")), DECIDE_REFUSE_DELETE);
+	CHECK_INT_EQ(released(SPEC("'claimRef': {'uid': '" OTHER "'}")), DECIDE_DELETE);
+	CHECK_INT_EQ(released(SPEC("'claimRef': null")), DECIDE_REFUSE_DELETE);
 	CHECK_INT_EQ(released(HANDLE("/k/pvc-" OTHER)), DECIDE_REFUSE_DELETE);
 	CHECK_INT_EQ(released(HANDLE("/elsewhere/pvc-" UID)), DECIDE_REFUSE_DELETE);
 	CHECK_INT_EQ(released(HANDLE(PATH "/..")), DECIDE_REFUSE_DELETE);

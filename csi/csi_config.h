@@ -17,6 +17,7 @@ struct csi_config {
 	/* node */
 	const char *node_id;
 	const char *socket;
+	const char *registered_file; /* NULL: none */
 	/* controller */
 	const char *prefix;
 	const char *api_server; /* NULL: the one in the pod's environment */

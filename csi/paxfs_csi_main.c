@@ -52,6 +52,8 @@ static const struct setting {
 	 "where to listen (default: " REGISTRY "/NAME.sock)"},
 	{"ready-file", "FILE", ANCHOR | NODE, &config.ready_file, NULL,
 	 "create FILE once this process has all mounts, and listens"},
+	{"registered-file", "FILE", NODE, &config.registered_file, NULL,
+	 "FILE exists while kubelet has the driver registered"},
 	{"prefix", "PATH", CONTROLLER, &config.prefix, "/kubernetes",
 	 "the store's directory for new volumes"},
 	{"api-server", "URL", CONTROLLER, &config.api_server, NULL,

@@ -27,6 +27,7 @@ struct grpc_method {
 struct grpc_service {
 	const struct grpc_method *methods; /* the last has no path */
 	const void *context;
+	bool (*wants_new_socket)(void); /* the listener asks at least once a second */
 };
 
 int grpc_reply(struct grpc_call *call, const ProtobufCMessage *message); /* copies it; returns 0 */

@@ -196,6 +196,8 @@ static const char *status_of(int err)
 		return "6";
 	case ERR_TOO_BIG:
 		return "8"; /* RESOURCE_EXHAUSTED */
+	case ERR_CONDITION:
+		return "9"; /* FAILED_PRECONDITION */
 	case ERR_UNSUPPORTED:
 		return "12"; /* UNIMPLEMENTED */
 	case ERR_PROTO:

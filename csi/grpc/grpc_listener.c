@@ -63,22 +63,29 @@ static unsigned reap(unsigned running)
 }
 
 /* A process that has replaced the socket may end first, as when an update is undone. */
-static int listen_again(int listener, const char *path, struct stat *own)
+static bool is_dead(const char *path)
 {
 	struct sockaddr_un a = {.sun_family = AF_UNIX};
-	struct stat now;
+	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	bool dead;
-	int fd;
 
-	if (stat(path, &now) != 0 || now.st_ino == own->st_ino)
-		return listener;
-	snprintf(a.sun_path, sizeof(a.sun_path), "%s", path);
-	fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	if (fd < 0)
-		return listener;
-	dead = connect(fd, (struct sockaddr *)&a, sizeof(a)) != 0 && errno == ECONNREFUSED;
+		return false;
+	snprintf(a.sun_path, sizeof(a.sun_path), "%s", path);
+	dead = connect(fd, (struct sockaddr *)&a, sizeof(a)) != 0 &&
+	       (errno == ECONNREFUSED || errno == ENOENT);
 	close(fd);
-	if (!dead || (fd = grpc_listen(path, NULL)) < 0)
+	return dead;
+}
+
+static int listen_again(int listener, const char *path, const struct grpc_service *service,
+			struct stat *own)
+{
+	struct stat now;
+	bool owns = stat(path, &now) == 0 && now.st_ino == own->st_ino;
+	int fd = (owns ? service->wants_new_socket() : is_dead(path)) ? grpc_listen(path, NULL) : -1;
+
+	if (fd < 0)
 		return listener;
 	log_info("listening at %s again", path);
 	(void)stat(path, own);
@@ -107,10 +114,9 @@ void grpc_serve(int listener, const char *path, const struct grpc_service *servi
 		} else if (fd >= 0 || (errno != EAGAIN && errno != EINTR)) {
 			log_error("cannot take a connection: %s", strerror(errno));
 			sleep(1);
-		} else {
-			listener = listen_again(listener, path, &own);
 		}
 		if (fd >= 0)
 			close(fd);
+		listener = listen_again(listener, path, service, &own);
 	}
 }

@@ -231,6 +231,18 @@ int staged_check(const char *path, const char *volume, struct msg *m)
 	return check(path, volume, NULL, m);
 }
 
+int staged_check_bound(const char *path, const char *volume)
+{
+	int err = ERR_NOT_FOUND;
+	struct stage_texts t;
+
+	for (struct stage_list l = {0}; stage_list_next(&l);)
+		if (err && l.record.head.state == STAGE_MOUNTED && stage_record_is_at(&l.record, path) &&
+		    stage_record_read(&l.record, &t))
+			err = strcmp(t.volume, volume) == 0 ? 0 : ERR_EXISTS;
+	return err;
+}
+
 /* Waits until no mount of @path starts or ends. With @stops, it ends them all. */
 static int settle(const char *path, bool stops, uint64_t end_ns, struct msg *m)
 {

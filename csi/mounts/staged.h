@@ -17,6 +17,8 @@ int staged_run(const struct csi_config *cfg, void (*serve)(void *ctx), void *ctx
 /* 0: @volume's living mount is at @path. ERR_EXISTS: another volume's is. ERR_NOT_FOUND: none, or a
  * dead one. It never waits. */
 int staged_check(const char *path, const char *volume, struct msg *m);
+/* The same for any path that shows a mount, such as a pod's. */
+int staged_check_bound(const char *path, const char *volume);
 /* Unless staged_check() finds a mount, removes a dead one and mounts with `-o @options`. The directory
  * must exist. Errors are those of `paxfs mount`, with its message; or ERR_EXISTS, ERR_BUSY. */
 int staged_start(const char *path, const char *volume, const char *options, uint64_t timeout_ns,

@@ -2,13 +2,50 @@
 #include <csi.pb-c.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/env.h"
+#include "base/err.h"
 #include "base/logger.h"
+#include "base/mono_clock.h"
 #include "base/version.h"
 #include "csi/csi_config.h"
 #include "csi/mounts/staged.h"
 #include "csi/node/volume_calls.h"
+
+#define REFUSED_NS (3 * NS_PER_S)   /* after kubelet's refusal, until the next try */
+#define VERDICT_NS (150 * NS_PER_S) /* kubelet's registration may take two minutes */
+
+/* kubelet tries to register each socket only once. At this time it gets a new one; UINT64_MAX while the
+ * driver is registered. The listener shares this memory with the processes of its connections. */
+static _Atomic uint64_t *renewal_ns;
+
+static bool create_file(const char *path)
+{
+	int fd = path ? creat(path, 0644) : -1;
+
+	if (fd >= 0)
+		close(fd);
+	else if (path)
+		log_error("cannot create %s: %s", path, strerror(errno));
+	return fd >= 0 || !path;
+}
+
+static void become_unregistered(const struct csi_config *c, uint64_t wait_ns)
+{
+	*renewal_ns = mono_clock_ns() + wait_ns;
+	if (c->registered_file)
+		(void)unlink(c->registered_file);
+}
+
+static bool wants_new_socket(void)
+{
+	if (mono_clock_ns() < *renewal_ns)
+		return false;
+	*renewal_ns = mono_clock_ns() + VERDICT_NS;
+	return true;
+}
 
 /* Without an endpoint in the reply, kubelet goes on using this socket. */
 static int get_registration(struct grpc_call *call)
@@ -17,6 +54,7 @@ static int get_registration(struct grpc_call *call)
 	Csi__PluginInfo info = CSI__PLUGIN_INFO__INIT;
 	char *version = "1.0.0";
 
+	become_unregistered(c, VERDICT_NS);
 	info.type = "CSIPlugin";
 	info.name = (char *)c->name;
 	info.n_supported_versions = 1;
@@ -27,11 +65,15 @@ static int get_registration(struct grpc_call *call)
 static int note_registration(struct grpc_call *call)
 {
 	const Csi__RegistrationStatus *status = call->request;
+	const struct csi_config *c = call->context;
 
-	if (status->plugin_registered)
-		log_info("kubelet has registered the driver");
-	else
+	if (!status->plugin_registered) {
 		log_error("kubelet has refused the driver: %s", status->error);
+		become_unregistered(c, REFUSED_NS);
+	} else if (create_file(c->registered_file)) {
+		log_info("kubelet has registered the driver");
+		*renewal_ns = UINT64_MAX;
+	}
 	return 0;
 }
 
@@ -104,27 +146,27 @@ static const struct grpc_method methods[] = {
 static void serve(void *config)
 {
 	const struct csi_config *c = config;
-	const struct grpc_service service = {.methods = methods, .context = c};
+	const struct grpc_service service = {methods, c, wants_new_socket};
 	struct msg m;
-	int ready, listener = grpc_listen(c->socket, &m);
+	int listener = grpc_listen(c->socket, &m);
 
+	become_unregistered(c, VERDICT_NS);
 	if (listener < 0) {
 		log_error("%s", m.text);
 		return;
 	}
-	if (c->ready_file) {
-		ready = creat(c->ready_file, 0644);
-		if (ready < 0) {
-			log_error("cannot create %s: %s", c->ready_file, strerror(errno));
-			return;
-		}
-		close(ready);
-	}
+	if (!create_file(c->ready_file))
+		return;
 	log_info("paxfs-csi " PAXFS_VERSION " listens at %s", c->socket);
 	grpc_serve(listener, c->socket, &service);
 }
 
 int csi_node_run(const struct csi_config *c, struct msg *m)
 {
+	renewal_ns = mmap(NULL, sizeof(*renewal_ns), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS,
+			  -1, 0);
+	if (renewal_ns == MAP_FAILED)
+		return msg_set(m, ERR_NOMEM, "out of memory");
+	become_unregistered(c, VERDICT_NS);
 	return staged_run(c, serve, (void *)c, m);
 }

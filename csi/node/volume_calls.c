@@ -7,6 +7,7 @@
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/sysmacros.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -16,7 +17,9 @@
 #include "base/u64.h"
 #include "csi/csi_command.h"
 #include "csi/mounts/staged.h"
+#include "csi/node/fs_group.h"
 #include "csi/node/volume_request.h"
+#include "mount/mount_row.h"
 #include "mount/mount_type.h"
 
 #define STORE_TIMEOUT_S 15 /* outlasts an election, and soon gives the pod an event */
@@ -74,6 +77,9 @@ static int stage(struct grpc_call *call, const struct volume_request *r)
 			   grpc_timeout_s(call, STORE_TIMEOUT_S) * NS_PER_S, &call->error);
 	if (err == ERR_EXISTS)
 		return msg_wrap(&call->error, err, "the pods of one node need the same mount options");
+	/* A host name or a key file may be missing, too. */
+	if ((err == ERR_NOT_FOUND || err == ERR_NOT_DIR) && strstr(call->error.text, "option subdir"))
+		return ERR_NOT_FOUND;
 	return err ? ERR_IO : 0;
 }
 
@@ -99,19 +105,48 @@ static bool is_mount_root(int dir, const char *path, struct statx *sx)
 	       (sx->stx_attributes & STATX_ATTR_MOUNT_ROOT);
 }
 
-/* The set-group-id bit comes last, and says that the volume has its group. */
-static int set_group(struct grpc_call *call, int root, gid_t group)
+static int prepare_root(struct grpc_call *call, const struct volume_request *r, int root, bool writes)
 {
-	struct stat st;
+	struct statx sx;
+	bool seen = statx(root, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_NLINK, &sx) == 0;
 
-	if (fstat(root, &st) != 0)
+	if (seen ? sx.stx_nlink == 0 : errno == ENOENT || errno == ESTALE)
+		return msg_set(&call->error, ERR_NOT_FOUND, "%s was deleted", r->handle);
+	if (!seen)
 		return failed(call, "read", "the volume's root");
-	if (group == VOLUME_NO_GROUP || (st.st_mode & S_ISGID))
+	if (!writes || r->group == VOLUME_NO_GROUP)
 		return 0;
-	if (fchownat(root, ".", (uid_t)-1, group, 0) != 0 ||
-	    fchmodat(root, ".", (st.st_mode & ALLPERMS) | S_ISGID | S_IRWXG, 0) != 0)
-		return failed(call, "apply fsGroup to", "the volume's root");
-	return 0;
+	call->awaited = "the volume's files to get the new fsGroup; the next call goes on";
+	errno = fs_group_apply(root, r);
+	return errno ? failed(call, "apply fsGroup to", r->handle) : 0;
+}
+
+/* The last two names. A link or a bind mount above them may give a directory several paths. */
+static const char *tail_of(const char *path)
+{
+	const char *at = path + strlen(path);
+
+	for (int slashes = 0; at > path && slashes < 2;)
+		slashes += *--at == '/';
+	return at;
+}
+
+static int check_only_pod(struct grpc_call *call, const struct volume_request *r, dev_t device)
+{
+	struct mount_scan s = {0};
+	int err = 0;
+
+	if (r->mode != CSI__ACCESS_MODE__MODE__SINGLE_NODE_SINGLE_WRITER &&
+	    r->mode != CSI__ACCESS_MODE__MODE__SINGLE_NODE_WRITER &&
+	    r->mode != CSI__ACCESS_MODE__MODE__SINGLE_NODE_READER_ONLY)
+		return 0;
+	while (mount_scan_next(&s))
+		if (s.row.device == device && strcmp(tail_of(s.row.place), tail_of(r->staging)) != 0)
+			err = msg_set(&call->error, ERR_CONDITION,
+				      "the access mode allows one pod, which has the volume on %s",
+				      s.row.place);
+	errno = s.error;
+	return s.error ? failed(call, "read", "the mount table") : err;
 }
 
 /* @tree is a copy of the staged mount that is attached nowhere yet. What the checks see is thus what the
@@ -139,10 +174,12 @@ static int attach(struct grpc_call *call, const struct volume_request *r, int tr
 		if (!mount_errno_is_death(errno))
 			return failed(call, "examine", target);
 	}
+	err = check_only_pod(call, r, makedev(source.stx_dev_major, source.stx_dev_minor));
 	/* A mount answers for its root even without the store. A new pod would start, and then hang. */
-	err = reach_store(call);
 	if (!err)
-		err = set_group(call, tree, source_fs.f_flags & ST_RDONLY ? VOLUME_NO_GROUP : r->group);
+		err = reach_store(call);
+	if (!err)
+		err = prepare_root(call, r, tree, !(source_fs.f_flags & ST_RDONLY));
 	if (!err)
 		err = staged_detach(target, &call->error);
 	if (!err && mkdir(target, 0) != 0 && errno != EEXIST)
@@ -155,7 +192,10 @@ static int attach(struct grpc_call *call, const struct volume_request *r, int tr
 static int publish(struct grpc_call *call, const struct volume_request *r, const char *target)
 {
 	int tree, err = stage(call, r);
+	struct statx sx;
 
+	if (err == ERR_EXISTS && !is_mount_root(AT_FDCWD, target, &sx))
+		return ERR_CONDITION;
 	if (err)
 		return err;
 	tree = open_tree(AT_FDCWD, r->staging, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
@@ -174,9 +214,13 @@ int volume_call_publish(struct grpc_call *call)
 	char target[PATH_MAX];
 	int lock, err;
 
-	if (volume_request_parse(q->volume_id, q->staging_target_path, q->volume_capability, &r, m) ||
-	    volume_request_path(q->target_path, "target path", target, m))
+	if (volume_request_path(q->target_path, "target path", target, m))
 		return ERR_USAGE;
+	if (q->volume_id.len && q->volume_capability && !q->staging_target_path.len)
+		return msg_set(m, ERR_CONDITION, "the request names no staging path");
+	err = volume_request_parse(q->volume_id, q->staging_target_path, q->volume_capability, &r, m);
+	if (err)
+		return err;
 	r.read_only = q->readonly;
 	lock = lock_volume(call, q->volume_id);
 	if (lock < 0)
@@ -197,6 +241,21 @@ static int parse_path(struct grpc_call *call, char path[PATH_MAX])
 	return err;
 }
 
+/* As staged_check_bound(). */
+static int find_volume(const struct grpc_call *call, const char *path)
+{
+	const Csi__PathRequest *q = call->request;
+	char handle[PATH_MAX];
+	bool plain = volume_request_path(q->volume_id, "volume handle", handle, NULL) == 0;
+
+	return staged_check_bound(path, plain ? handle : "");
+}
+
+static int misplaced(struct grpc_call *call, const char *path)
+{
+	return msg_set(&call->error, ERR_NOT_FOUND, "the mount on %s is not of this volume", path);
+}
+
 static int undo(struct grpc_call *call, int (*step)(struct grpc_call *call, const char *path))
 {
 	const Csi__PathRequest *q = call->request;
@@ -213,7 +272,8 @@ static int undo(struct grpc_call *call, int (*step)(struct grpc_call *call, cons
 
 static int unpublish(struct grpc_call *call, const char *path)
 {
-	int err = staged_detach(path, &call->error);
+	int err = find_volume(call, path) == ERR_EXISTS ? misplaced(call, path)
+							: staged_detach(path, &call->error);
 
 	if (!err && rmdir(path) != 0 && errno != ENOENT)
 		err = failed(call, "remove", path);
@@ -224,6 +284,8 @@ static int unstage(struct grpc_call *call, const char *path)
 {
 	uint64_t timeout_ns = grpc_timeout_s(call, FLUSH_TIMEOUT_S) * NS_PER_S;
 
+	if (find_volume(call, path) == ERR_EXISTS) /* so this volume is not staged there */
+		return 0;
 	return staged_end(path, timeout_ns, &call->error) ? ERR_IO : 0;
 }
 
@@ -250,6 +312,7 @@ static Csi__Usage usage_of(Csi__Usage__Unit unit, uint64_t total, uint64_t unuse
 
 int volume_call_stats(struct grpc_call *call)
 {
+	const Csi__PathRequest *q = call->request;
 	Csi__Condition condition = CSI__CONDITION__INIT;
 	Csi__Stats stats = CSI__STATS__INIT;
 	Csi__Usage bytes, inodes, *usage[] = {&bytes, &inodes};
@@ -257,13 +320,17 @@ int volume_call_stats(struct grpc_call *call)
 	struct statvfs v = {0};
 	char path[PATH_MAX];
 	struct statx sx;
+	int found;
 
 	if (parse_path(call, path))
-		return ERR_USAGE;
+		return q->volume_id.len && q->path.len ? ERR_NOT_FOUND : ERR_USAGE;
 	if (!is_mount_root(AT_FDCWD, path, &sx))
 		return msg_set(&call->error, ERR_NOT_FOUND, "nothing is mounted on %s", path);
+	found = find_volume(call, path);
 	call->awaited = "the volume's mount";
-	condition.abnormal = statvfs(path, &v) != 0;
+	condition.abnormal = found != ERR_EXISTS && statvfs(path, &v) != 0;
+	if (found != 0 && !condition.abnormal) /* a dead mount has no record */
+		return misplaced(call, path);
 	if (condition.abnormal)
 		msg_set(&text, 0, "the volume's mount has failed: %s",
 			mount_errno_is_death(errno) ? "restart the pod" : strerror(errno));

@@ -114,7 +114,13 @@ int volume_request_parse(ProtobufCBinaryData handle, ProtobufCBinaryData staging
 	    volume_request_path(staging, "staging path", r->staging, m))
 		return ERR_USAGE;
 	if (!capability || !capability->mount)
-		return msg_set(m, ERR_USAGE, "paxfs has only volumes of the mode Filesystem");
+		return msg_set(m, capability && capability->block ? ERR_CONDITION : ERR_USAGE,
+			       "paxfs has only volumes of the mode Filesystem");
+	if (!capability->access_mode || !capability->access_mode->mode)
+		return msg_set(m, ERR_USAGE, "the request names no access mode");
+	r->mode = capability->access_mode->mode;
+	if ((unsigned)r->mode > CSI__ACCESS_MODE__MODE__SINGLE_NODE_MULTI_WRITER)
+		return msg_set(m, ERR_CONDITION, "paxfs does not know access mode %d", (int)r->mode);
 	if (parse_group(capability->mount->volume_mount_group, &r->group, m))
 		return ERR_USAGE;
 	return build_options(capability->mount, r, m);

@@ -16,12 +16,13 @@ struct volume_request {
 	char options[PATH_MAX]; /* for `paxfs mount -o`, with subdir= */
 	bool read_only;		/* concerns only the pod's bind mount */
 	gid_t group;
+	Csi__AccessMode__Mode mode;
 };
 
 /* @what names the field in the message. */
 int volume_request_path(ProtobufCBinaryData text, const char *what, char path[PATH_MAX], struct msg *m);
 
-/* @capability may be NULL, which is an error. */
+/* @capability may be NULL, which is an error. ERR_CONDITION: no volume has that capability. */
 int volume_request_parse(ProtobufCBinaryData handle, ProtobufCBinaryData staging,
 			 const Csi__VolumeCapability *capability, struct volume_request *r,
 			 struct msg *m);

@@ -18,6 +18,7 @@ replace_driver() {
 	kill "$old"
 	until_true 30 gone "$old"
 }
+verdict() { grpc pluginregistration.Registration/NotifyRegistrationStatus "$1"; }
 staged_server() { pgrep -nf -- "$K/staging/$1"; }
 
 test_start() {
@@ -52,13 +53,30 @@ test_identity() {
 	gives 600 stat -c %a "$SOCKET"
 	twice gives "$(text 1 CSIPlugin && text 2 paxfs.csi && text 4 1.0.0)" \
 		grpc pluginregistration.Registration/GetInfo '' -H "Host: $SOCKET"
-	twice gives '' grpc pluginregistration.Registration/NotifyRegistrationStatus "$(text 2 'a reason')"
-	grep 'refused the driver: a reason' "$T/data/csi-node.log"
+	twice gives '' verdict "$(number 1 1)"
 	twice gives "$(text 1 paxfs.csi && text 2 "$version")" grpc csi.v1.Identity/GetPluginInfo ''
 	twice gives '' grpc csi.v1.Identity/GetPluginCapabilities ''
 	twice gives '' grpc csi.v1.Identity/Probe ''
 	twice gives "$(text 1 here)" node_call GetInfo
 	twice gives "$(for type in 1 2 4 5 6; do nested 1 "$(nested 1 "$(number 1 $type)")"; done)" node_call GetCapabilities
+}
+
+socket_is_not() { [ "$(stat -c %i "$SOCKET")" != "$1" ]; }
+test_a_refused_registration_is_repeated() {
+	local inode
+	touch "$T/registered"
+	replace_driver --registered-file "$T/registered"
+	[ ! -e "$T/registered" ]
+	verdict "$(number 1 1)"
+	[ -e "$T/registered" ]
+	inode=$(stat -c %i "$SOCKET")
+	verdict "$(text 2 'a reason')"
+	grep 'refused the driver: a reason' "$T/data/csi-node.log"
+	[ ! -e "$T/registered" ]
+	until_true 60 socket_is_not "$inode"
+	rm "$SOCKET"
+	until_true 60 verdict "$(number 1 1)"
+	[ -e "$T/registered" ]
 }
 
 agrees_with_df() {
@@ -103,7 +121,7 @@ test_malformed_calls() {
 	for call in StageVolume PublishVolume UnpublishVolume UnstageVolume GetVolumeStats; do
 		exits 3 'absolute path' node_call $call
 	done
-	exits 3 Filesystem node_call StageVolume "$(text 1 /a && text 3 "$K/staging/a" && nested 4 0a00)"
+	exits 9 Filesystem node_call StageVolume "$(text 1 /a && text 3 "$K/staging/a" && nested 4 0a00)"
 	FS_GROUP=wheel exits 3 fsGroup publish a /a one
 	exits 99 . post $path --http1.1 </dev/null
 	gives "$(text 1 here)" node_call GetInfo "$(number 900 7 && text 901 unknown)"
@@ -123,7 +141,7 @@ test_text_stays_text() {
 	done
 	exits 3 'option cache' stage a /a cache=much
 	ln -s b "$MNT/link"
-	exits 14 'symbolic link' stage a /link
+	exits 5 'symbolic link' stage a /link
 	mkdir -p "$MNT$odd"
 	echo odd >"$MNT$odd/name"
 	MORE=$(nested 8 "$(text 1 subdir && text 2 /b)") publish a "$odd" one
@@ -133,12 +151,14 @@ test_text_stays_text() {
 }
 
 test_no_bare_directory() {
-	exits 14 '/absent: no such directory' publish a /absent one
+	exits 5 '/absent: no such directory' publish a /absent one
 	[ ! -e "$K/pods/one" ]
 	publish a /a one
 	gives a cat "$K/pods/one/name"
-	exits 6 'is mounted with' publish a /b two
-	exits 6 'is mounted with' publish a /a two snapshot=s
+	exits 9 'is mounted with' publish a /b two
+	exits 9 'is mounted with' publish a /a two snapshot=s
+	exits 6 'is mounted with' publish a /a one snapshot=s
+	exits 6 'is mounted with' stage a /a snapshot=s
 	exits 6 'different mount' publish b /b one
 	READ_ONLY=1 exits 6 'different mount' publish a /a one
 	umount -icfl "$K/staging/a"
@@ -150,6 +170,30 @@ test_no_bare_directory() {
 	until_true 30 publish b /b two
 	gives b cat "$K/pods/two/name"
 	release b /b two
+	mounts_are 0
+}
+
+test_status_codes() {
+	local mode
+	ACCESS_MODE=0 exits 3 'no access mode' stage a /a
+	ACCESS_MODE=8 exits 9 'access mode 8' stage a /a
+	exits 9 'no staging path' node_call PublishVolume "$(text 1 /a && text 4 "$K/pods/one" && capability 5)"
+	exits 5 'no such directory' stage a /absent
+	mkdir "$MNT/c"
+	ACCESS_MODE=6 twice publish c /c one
+	for mode in 1 2 6; do ACCESS_MODE=$mode exits 9 'allows one pod' publish c /c two; done
+	unpublish /c one
+	ACCESS_MODE=6 publish c /c two
+	ACCESS_MODE=7 publish c /c one
+	exits 5 'not of this volume' volume_stats absent one
+	exits 5 'not of this volume' node_call GetVolumeStats "$(text 1 /c && text 2 "$MNT")"
+	exits 5 some/path node_call GetVolumeStats "$(text 1 /c && text 2 some/path)"
+	exits 5 'not of this volume' unpublish /a one
+	unstage c /a
+	mounts_are 3
+	rmdir "$MNT/c"
+	exits 5 'was deleted' publish c /c three
+	release c /c one two
 	mounts_are 0
 }
 
@@ -172,9 +216,28 @@ test_fs_group() {
 	FS_GROUP=2000 publish b /b one
 	FS_GROUP=2001 publish b /b two
 	as_user 2000 touch "$K/pods/one/f"
-	exits 1 denied as_user 2001 touch "$K/pods/two/g"
+	as_user 2001 touch "$K/pods/two/g"
+	exits 1 denied as_user 2002 touch "$K/pods/two/h"
 	gives '2000 2775;2000 644;0 644' stat -c '%g %a' "$MNT"/b{,/f,/name}
 	release b /b reader one two
+}
+
+test_a_changed_fs_group() {
+	local v=/pvc-0a1b2c3d-0000-4000-8000-000000000001
+	mkdir "$MNT$v"
+	FS_GROUP=2000 publish v $v one
+	install -D -m 600 /dev/null "$MNT$v/d/e/f"
+	install -m 600 /dev/null "$T/outside"
+	ln -s "$T/outside" "$MNT$v/d/link"
+	mkfifo "$MNT$v/fifo"
+	FS_GROUP=2001 publish v $v two
+	as_user 2001 touch "$K"/pods/two/{new,d/e/new,d/e/f}
+	as_user 2000 touch "$K/pods/one/still"
+	FS_GROUP=2000 publish v $v three
+	gives '2001 2775;2001 660;0 600' stat -c '%g %a' "$MNT$v"{,/d/e/f} "$T/outside"
+	ACCESS_MODE=7 FS_GROUP=2000 publish v $v four
+	gives '2000 664' stat -c '%g %a' "$MNT$v/d/e/new"
+	release v $v one two three four
 }
 
 test_ro_outlasts_a_remount() {
@@ -218,7 +281,7 @@ test_a_frozen_mount() {
 	waiter=$!
 	until_true 10 is_locked
 	DEADLINE=3 exits 4 'an earlier call' unpublish /a two
-	DEADLINE=10 volume_stats /a other
+	DEADLINE=10 exits 5 'not of this volume' volume_stats /a other
 	release b /b other
 	kill -CONT "$server"
 	wait $waiter

@@ -68,9 +68,9 @@ post() {
 grpc() { unhex "00$(printf %08x $((${#2} / 2)))$2" | post "$1" "${@:3}"; } # grpc PATH HEX [CURL_OPTION...]
 node_call() { grpc "csi.v1.Node/Node$1" "${2:-}${MORE:-}"; }
 
-capability() { # capability FIELD FLAG...: with the group $FS_GROUP
+capability() { # capability FIELD FLAG...: with the group $FS_GROUP, and $ACCESS_MODE
 	local flag
-	nested "$1" "$(nested 2 "$(for flag in "${@:2}"; do text 2 "$flag"; done && text 3 "${FS_GROUP:-}")" && nested 3 0805)"
+	nested "$1" "$(nested 2 "$(for flag in "${@:2}"; do text 2 "$flag"; done && text 3 "${FS_GROUP:-}")" && nested 3 "080${ACCESS_MODE:-5}")"
 }
 stage() { # stage NAME HANDLE [FLAG...]
 	node_call StageVolume "$(text 1 "$2" && text 3 "$K/staging/$1" && capability 4 "${@:3}")"

@@ -1,0 +1,225 @@
+#include "csi/node/fs_group.h"
+
+#include <dirent.h>
+#include <endian.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/posix_acl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "base/check.h"
+
+#define ACL_NAME    "system.posix_acl_access"
+#define ACL_VERSION 2u
+#define ACL_ENTRIES 511u /* the most that paxfs stores */
+#define DEPTH_MAX   512u /* each level takes a descriptor; deeper files keep their group */
+#define LINK_SIZE   32u
+
+/* As the kernel exchanges it: little-endian, and sorted by tag and id. */
+struct root_acl {
+	uint32_t version;
+	struct root_acl_entry {
+		uint16_t tag, rights;
+		uint32_t id;
+	} entries[ACL_ENTRIES + 2];
+	size_t count;
+};
+
+/* For calls that take no O_PATH descriptor. Unlike a name, no pod can turn it into a symbolic link. */
+static const char *link_of(int fd, char link[LINK_SIZE])
+{
+	snprintf(link, LINK_SIZE, "/proc/self/fd/%d", fd);
+	return link;
+}
+
+/* ---- the root's ACL ---- */
+
+/* Returns whether the entry was there. */
+static bool acl_put(struct root_acl *a, uint16_t tag, uint32_t id, unsigned rights)
+{
+	struct root_acl_entry *e = a->entries, *end = e + a->count;
+	bool found;
+
+	while (e < end && (le16toh(e->tag) < tag || (le16toh(e->tag) == tag && le32toh(e->id) < id)))
+		e++;
+	found = e < end && le16toh(e->tag) == tag && le32toh(e->id) == id;
+	if (!found) {
+		CHECK(a->count < ACL_ENTRIES + 2);
+		memmove(e + 1, e, (size_t)(end - e) * sizeof(*e));
+		a->count++;
+	}
+	*e = (struct root_acl_entry){htole16(tag), htole16(rights & 7), htole32(id)};
+	return found;
+}
+
+static size_t acl_bytes(size_t count)
+{
+	return sizeof(uint32_t) + count * sizeof(struct root_acl_entry);
+}
+
+static int acl_read(int root, mode_t mode, struct root_acl *a)
+{
+	char link[LINK_SIZE];
+	ssize_t got = getxattr(link_of(root, link), ACL_NAME, a, acl_bytes(ACL_ENTRIES));
+
+	if (got < 0 && errno != ENODATA)
+		return errno;
+	a->version = htole32(ACL_VERSION);
+	a->count = got > 0 ? (size_t)got / sizeof(a->entries[0]) : 0;
+	if (!a->count) {
+		(void)acl_put(a, ACL_USER_OBJ, UINT32_MAX, mode >> 6);
+		(void)acl_put(a, ACL_GROUP_OBJ, UINT32_MAX, mode >> 3);
+		(void)acl_put(a, ACL_OTHER, UINT32_MAX, mode);
+	}
+	return 0;
+}
+
+static int acl_write(int root, struct root_acl *a)
+{
+	char link[LINK_SIZE];
+
+	(void)acl_put(a, ACL_MASK, UINT32_MAX, 7);
+	return setxattr(link_of(root, link), ACL_NAME, a, acl_bytes(a->count), 0) == 0 ? 0 : errno;
+}
+
+/* ---- changing the group ---- */
+
+/* The group comes last, and says that the file and all below it are done. */
+static int regroup(int fd, gid_t group)
+{
+	char link[LINK_SIZE];
+	struct stat st;
+	mode_t mode;
+
+	if (fstat(fd, &st) != 0)
+		return errno;
+	mode = st.st_mode | (S_ISDIR(st.st_mode) ? S_ISGID | S_IRWXG : S_IRGRP | S_IWGRP);
+	if (mode != st.st_mode && !S_ISLNK(mode) && chmod(link_of(fd, link), mode & ALLPERMS) != 0)
+		return errno;
+	return fchownat(fd, "", (uid_t)-1, group, AT_EMPTY_PATH) == 0 ? 0 : errno;
+}
+
+struct walk {
+	gid_t group;
+	DIR *open[DEPTH_MAX];
+	unsigned depth;
+};
+
+static int descend(struct walk *w, int dir)
+{
+	int error, fd = openat(dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+	CHECK(w->depth < DEPTH_MAX);
+	if (fd < 0)
+		return errno;
+	w->open[w->depth] = fdopendir(fd);
+	if (w->open[w->depth]) {
+		w->depth++;
+		return 0;
+	}
+	error = errno;
+	close(fd);
+	return error;
+}
+
+static int visit(struct walk *w, int dir, const char *name)
+{
+	int error = 0, fd = openat(dir, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	struct stat st;
+
+	if (fd < 0)
+		return errno;
+	if (fstat(fd, &st) != 0)
+		error = errno;
+	else if (st.st_gid != w->group && S_ISDIR(st.st_mode) && w->depth < DEPTH_MAX)
+		error = descend(w, fd);
+	else if (st.st_gid != w->group)
+		error = regroup(fd, w->group);
+	close(fd);
+	return error;
+}
+
+static int step(struct walk *w)
+{
+	DIR *dir = w->open[w->depth - 1];
+	const struct dirent *e;
+	int error;
+
+	errno = 0;
+	e = readdir(dir);
+	if (e && (strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0))
+		return 0;
+	if (e)
+		return visit(w, dirfd(dir), e->d_name);
+	error = errno ? errno : regroup(dirfd(dir), w->group);
+	closedir(w->open[--w->depth]);
+	return error;
+}
+
+static int regroup_all(int root, gid_t group)
+{
+	struct walk w = {.group = group};
+	int error = descend(&w, root);
+
+	while (!error && w.depth > 0) {
+		error = step(&w);
+		/* A running pod has removed the file, or it is immutable. */
+		if (w.depth > 0 && (error == ENOENT || error == ESTALE || error == EPERM))
+			error = 0;
+	}
+	while (w.depth > 0)
+		closedir(w.open[--w.depth]);
+	return error;
+}
+
+/* The set-group-id bit comes last, and says that the volume has had a group. */
+static int set_first_group(int root, mode_t mode, gid_t group)
+{
+	if (fchownat(root, ".", (uid_t)-1, group, 0) != 0 ||
+	    fchmodat(root, ".", (mode & ALLPERMS) | S_ISGID | S_IRWXG, 0) != 0)
+		return errno;
+	return 0;
+}
+
+static bool is_provisioned(const char *handle)
+{
+	int len = 0;
+
+	handle = basename(handle);
+	(void)sscanf(handle, "pvc-%*[0-9a-f-]%n", &len);
+	return len == 40 && !handle[len];
+}
+
+int fs_group_apply(int root, const struct volume_request *r)
+{
+	struct root_acl acl = {0}, with_new;
+	struct stat st;
+	bool listed;
+	int error;
+
+	CHECK(r->group != VOLUME_NO_GROUP);
+	if (fstat(root, &st) != 0)
+		return errno;
+	if (!(st.st_mode & S_ISGID))
+		return set_first_group(root, st.st_mode, r->group);
+	if (st.st_gid == r->group)
+		return 0;
+	error = acl_read(root, st.st_mode, &acl);
+	if (error)
+		return error;
+	with_new = acl;
+	listed = acl_put(&with_new, ACL_GROUP, r->group, 7);
+	if (!is_provisioned(r->handle)) /* people outside Kubernetes may rely on its groups */
+		return listed ? 0 : acl_write(root, &with_new);
+	/* Two groups that share a claim must not take its files from each other at every start. */
+	if (listed && r->mode == CSI__ACCESS_MODE__MODE__MULTI_NODE_MULTI_WRITER)
+		return 0;
+	(void)acl_put(&acl, ACL_GROUP, st.st_gid, 7);
+	(void)acl_put(&acl, ACL_GROUP_OBJ, UINT32_MAX, 7);
+	error = acl_write(root, &acl);
+	return error ? error : regroup_all(root, r->group);
+}

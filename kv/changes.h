@@ -20,7 +20,7 @@
 
 /* In place of a snapshot's id. */
 #define KV_STATE_EMPTY 0u	  /* a store without keys */
-#define KV_STATE_LIVE  UINT64_MAX /* the stored state; only as @have, and for digests */
+#define KV_STATE_LIVE  UINT64_MAX /* the stored state; no query shows its values */
 
 #define KV_CHANGE_VALUE_MAX 512u   /* bytes: a page leaves longer values out */
 #define KV_NAMES_INODES_MAX 65536u /* each request carries all of them */
@@ -74,9 +74,14 @@ void kv_pager_release(struct kv_pager *p);
 /* The keys to put or delete so that the state @have becomes @want, with their values in @want.
  * Either state may be the older one. A key that was rewritten with the same value counts as changed.
  *
- * With KV_STATE_LIVE, the call waits while transactions hold locks in the rest of the shard. It
- * misses later writes below the cursor, and changes that the holder of a claim has not sent. */
+ * With a live @have, the call waits while transactions hold locks in the rest of the shard. It
+ * misses later writes below the cursor, and changes that the holder of a claim has not sent.
+ * A live @want needs `keys_only`, and waits for nothing: call kv_changes_settle first. */
 int kv_changes_next(struct kv_pager *p, uint64_t have, uint64_t want);
+
+/* Returns when the stored state has each change that a read could see before the call. Like a read
+ * of all keys, it ends all claims. With @spares_claims, a claim gives ERR_WOULD_BLOCK instead. */
+int kv_changes_settle(struct kv_client *c, bool spares_claims);
 
 /* The dentries of a snapshot that lead to one of @inodes, which ascend strictly. The nodes read all
  * records of the range but blocks. */

@@ -16,12 +16,12 @@ struct fs_tree_search {
 	uint32_t count;
 };
 
-/* What the nodes tell about two snapshots. Both calls block, get the pair's ctx, and give ascending
+/* What the nodes tell about both states. Both calls block, get the pair's ctx, and give ascending
  * keys, each once. After ERR_UNSUPPORTED or ERR_LIMIT, the diff walks all names. */
 struct fs_tree_index {
 	/* At least the dentries, inodes and extended attributes that differ. Values may be empty. */
 	int (*changes)(void *ctx, fs_tree_key_fn *fn, void *arg);
-	/* The dentries of `new` that lead to the inodes. Several searches run at once. */
+	/* The dentries of `old` that lead to the inodes. Several searches run at once. */
 	int (*names)(void *ctx, const struct fs_tree_search *q, fs_tree_key_fn *fn, void *arg);
 	uint32_t walk_max; /* entries: a subtree up to this size is cheaper to walk */
 };
@@ -34,7 +34,7 @@ struct fs_tree_pair {
 	fs_ino root;	  /* a directory that both have */
 	const char *path; /* only this is looked at */
 
-	const struct fs_tree_index *index; /* for a diff of two snapshots; or NULL */
+	const struct fs_tree_index *index; /* for a diff; or NULL */
 
 	/* Both may be NULL, and must not block. Changes come in the order of a walk. @done counts
 	 * entries, for FS_TREE_COPYING also bytes; @total is 0 while it is not known. */

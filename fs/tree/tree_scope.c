@@ -175,7 +175,7 @@ static int compare_one(struct tree_scope *s, struct suspect *x, struct fs_op op[
 	if (rec[NEW].type == FS_T_DIR)
 		(void)add_dir(s, x->ino);
 	else
-		x->nlink = rec[NEW].nlink;
+		x->nlink = rec[OLD].nlink; /* its other names are changed keys */
 	return 0;
 }
 
@@ -406,7 +406,7 @@ int tree__scope_new(const struct fs_tree_pair *p, fs_ino old_top, fs_ino new_top
 	struct tree_scope *s = mem_must_alloc(sizeof(*s));
 	int err;
 
-	CHECK(p->index && !p->new_is_live);
+	CHECK(p->index);
 	*s = (struct tree_scope){.pair = p, .fs = {p->old, p->new}, .top = {old_top, new_top}};
 	tree__crew_init(&s->crew, p->new);
 	err = build(s);
@@ -415,6 +415,8 @@ int tree__scope_new(const struct fs_tree_pair *p, fs_ino old_top, fs_ino new_top
 	*out = err ? NULL : s;
 	if (err)
 		tree__scope_free(s);
+	if (err == ERR_STALE && p->new_is_live) /* a directory has vanished meanwhile */
+		return 0;
 	/* Damage may lie outside the tree. Otherwise the walk names its path. */
 	return err == ERR_UNSUPPORTED || err == ERR_LIMIT || err == ERR_CORRUPT ? 0 : err;
 }

@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "kv/changes.h"
-#include "kv/client/client_internal.h"
+#include "kv/client/snap_internal.h"
 #include "txn/machine/tsm_query.h"
 
 _Static_assert(KV_STATE_EMPTY == TSM_STATE_EMPTY, "states travel as they are");
@@ -133,6 +133,46 @@ int kv_changes_next(struct kv_pager *p, uint64_t have, uint64_t want)
 	enum tsm_query_op op = p->keys_only ? TSM_QUERY_CHANGED_KEYS : TSM_QUERY_CHANGES;
 
 	return next_page(p, (struct tsm_query){.op = op, .have = have, .want = want});
+}
+
+/* The condition meets all locks and claims of its range. Its verdict does not matter. */
+static int settle_shard(struct kv_pager *p)
+{
+	struct snap_request q;
+	struct slice end;
+	int err;
+
+	kv_client_range(p->client, buf_slice(&p->cursor), &end);
+	end = nearer_end(end, buf_slice(&p->to));
+	kv__snap_request_init(&q);
+	txn_if_range_empty(&q.m, buf_slice(&p->cursor), end);
+	move_cursor(p, end);
+	err = kv__snap_request_end(&q, txn_exec(kv_client_executor(p->client), &q.m, &q.r));
+	return err == ERR_CONDITION || err == ERR_TOO_BIG ? 0 : err;
+}
+
+static void note_claimed(void *ctx, const struct txn_claim *k, bool wanted)
+{
+	(void)k;
+	(void)wanted;
+	*(bool *)ctx = true;
+}
+
+int kv_changes_settle(struct kv_client *c, bool spares_claims)
+{
+	bool claimed = false;
+	struct kv_pager p;
+	int err = 0;
+
+	for (uint32_t i = 1; spares_claims && !err && i < c->layout.group_count; i++)
+		err = kv_client_claims(c, c->layout.groups[i].id, note_claimed, &claimed);
+	if (err || claimed)
+		return err ? err : ERR_WOULD_BLOCK;
+	kv_pager_init(&p, c, slice_of("\0\0", 2), (struct slice){0});
+	while (!err && !p.done)
+		err = settle_shard(&p);
+	kv_pager_release(&p);
+	return err;
 }
 
 int kv_names_next(struct kv_pager *p, uint64_t snapshot, const uint64_t *inodes, uint32_t count)

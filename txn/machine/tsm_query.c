@@ -59,6 +59,11 @@ bool tsm_read_is_query(struct slice body)
 	return dec_u64(&d) == PART_QUERY;
 }
 
+static bool shows_values(enum tsm_query_op op)
+{
+	return op < TSM_QUERY_DIGEST && op != TSM_QUERY_CHANGED_KEYS;
+}
+
 /* No query shows live values: they may be torn, and claims do not hold a query up. */
 static int request_decode(struct dec *d, struct tsm_query *q)
 {
@@ -66,7 +71,7 @@ static int request_decode(struct dec *d, struct tsm_query *q)
 
 	q->op = (enum tsm_query_op)dec_u64_max(d, TSM_QUERY_HASHES);
 	q->have = dec_u64(d);
-	q->want = dec_u64_max(d, TSM_STATE_LIVE - (q->op < TSM_QUERY_DIGEST));
+	q->want = dec_u64_max(d, TSM_STATE_LIVE - shows_values(q->op));
 	q->salt = dec_u64(d);
 	q->skipped_kinds = dec_u32(d);
 	q->effort = (uint32_t)dec_u64_max(d, TSM_QUERY_EFFORT_MAX);
@@ -422,6 +427,8 @@ static int admit(struct query *q)
 	if (!stamp_of(t, q->ask.have, &have) || !stamp_of(t, q->ask.want, &q->want))
 		return ERR_STALE;
 	q->period = (struct period){u64_min(have, q->want), u64_max(have, q->want)};
+	if (q->ask.op == TSM_QUERY_CHANGED_KEYS && q->want == STAMP_LIVE)
+		return 0; /* a busy shard always has locks; the caller has waited for the earlier ones */
 	/* A transaction that holds locks here may have been committed already. */
 	if (q->period.upto == STAMP_LIVE &&
 	    txn__places_locked(t, txn__key_in_place(q->ask.from), end_place(q), false))

@@ -36,6 +36,7 @@ test_released_nodes_serve_both() {
 	px snapshot create after
 	backup one full -o json | jq -e '.blocks and .stored_bytes == 32768'
 	restores "$MNT/vm/image" full one
+	[ "$(px snapshot diff before)" = "M vm/image" ]
 	[ "$(px snapshot diff before after)" = "M vm/image" ]
 
 	px local down --data "$T/data"
@@ -112,6 +113,7 @@ test_a_diff_prints_what_the_release_prints() {
 		px snapshot diff "r${pair:0:1}" "r${pair:1}" >"$T/diff"
 		[ -s "$T/diff" ]
 		"$LEVEL5" snapshot diff "r${pair:0:1}" "r${pair:1}" | diff - "$T/diff"
+		[ "${pair:1}" != 4 ] || px snapshot diff "r${pair:0:1}" | diff - "$T/diff"
 	done
 }
 
@@ -133,6 +135,26 @@ test_the_traffic_of_a_diff_follows_the_changes() {
 	note "$pruned bytes; the full walk needs $walked"
 	[ "$(wc -l <"$T/diff")" = 3 ]
 	[ $((pruned * 10)) -lt "$walked" ]
+	start=$(traffic)
+	px snapshot diff a | diff - "$T/diff"
+	pruned=$(($(traffic) - start))
+	note "$pruned bytes with the live tree"
+	[ $((pruned * 10)) -lt "$walked" ]
+}
+
+test_a_diff_sees_what_a_mount_has_not_sent() {
+	local n
+	endpoints
+	EP=$PAXFS_ENDPOINTS MOUNT_OPTIONS=cache=fsync second_mount
+	for n in 1 2 3; do
+		mkdir -p "$MNT2/queued$n/below"
+		touch "$MNT2/queued$n/below"/{1..100}
+		[ "$(px snapshot diff b | grep -c "^A queued$n/")" = 102 ]
+		chmod 600 "$MNT2/moved/$n"{00..99}
+		[ "$(px snapshot diff b | grep -c "^M moved/$n")" = 100 ]
+	done
+	echo more >>"$MNT2/moved/9"
+	px snapshot diff b --path moved | grep -x 'M moved/9'
 }
 
 run_tests

@@ -385,7 +385,7 @@ static int list_names(void *ctx, const struct fs_tree_search *q, fs_tree_key_fn 
 	struct fsx_rec *r;
 
 	t->full_searches += q->to - q->from > 1;
-	RB_FOREACH(r, fsx_tree, &t->new->records.tree) {
+	RB_FOREACH(r, fsx_tree, &t->old->records.tree) {
 		struct fs_key_parts p;
 
 		if (!fs__key_parse(buf_slice(&r->key), &p) || p.kind != FS_KIND_DENTRY ||

@@ -183,6 +183,7 @@ static void the_live_state_waits_for_a_prepared_writer(void)
 	txn_put(&txm.m, txm_key(2, 'T', "a"), slice_str("new"));
 	CHECK_OK(txm_prepare(S, 1));
 	CHECK_ERR(query(S, (struct tsm_query){.have = TSM_STATE_LIVE, .want = 1}, NULL), ERR_BUSY);
+	CHECK_OK(query(S, (struct tsm_query){TSM_QUERY_CHANGED_KEYS, 1, .want = TSM_STATE_LIVE}, NULL));
 	txm_commit(S, 1);
 	CHECK_STR_EQ(changes(S, TSM_STATE_LIVE, 1), "a- ");
 	CHECK_ERR(query(S, (struct tsm_query){.have = 1, .want = TSM_STATE_LIVE}, NULL), ERR_PROTO);

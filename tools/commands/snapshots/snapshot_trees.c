@@ -66,15 +66,18 @@ static int give_page(const struct kv_pager *p, fs_tree_key_fn *fn, void *arg)
 static int ask_changes(void *ctx, fs_tree_key_fn *fn, void *arg)
 {
 	struct snapshot_trees *t = ctx;
+	bool is_live = t->pair.new_is_live, is_part = t->pair.root != FS_ROOT_INO || *t->pair.path;
+	int err = is_live ? kv_changes_settle(t->s->client, is_part) : 0;
 	struct kv_pager p;
-	int err = 0;
 
+	if (err) /* a walk meets only the claims and locks of its own tree */
+		return err == ERR_INTERRUPTED ? err : ERR_UNSUPPORTED;
 	kv_pager_init(&p, t->s->client, (struct slice){0}, (struct slice){0});
 	p.keys_only = true;
 	p.skipped_kinds = KV_KINDS_OF_SITE | KV_KIND_BIT(FS_KIND_BLOCK) |
 			  KV_KIND_BIT(FS_KIND_STRIPES) | KV_KIND_BIT(FS_KIND_REAP);
 	while (!err && !p.done) {
-		err = kv_changes_next(&p, t->old.pinned.id, t->new.pinned.id);
+		err = kv_changes_next(&p, t->old.pinned.id, is_live ? KV_STATE_LIVE : t->new.pinned.id);
 		if (!err)
 			err = give_page(&p, fn, arg);
 		snapshot_trees_progress(t, "looking for changes", p.visited, 0);
@@ -94,7 +97,7 @@ static int ask_names(void *ctx, const struct fs_tree_search *q, fs_tree_key_fn *
 	be16_put(to, (uint16_t)q->to);
 	kv_pager_init(&p, t->s->client, slice_of(from, sizeof(from)), slice_of(to, sizeof(to)));
 	while (!err && !p.done) {
-		err = kv_names_next(&p, t->new.pinned.id, q->inodes, q->count);
+		err = kv_names_next(&p, t->old.pinned.id, q->inodes, q->count);
 		if (!err)
 			err = give_page(&p, fn, arg);
 		snapshot_trees_progress(t, "looking for names", p.visited, 0);
@@ -147,7 +150,7 @@ int snapshot_trees_open(struct snapshot_trees *t, struct cli_session *s, const c
 					.new_is_live = !new_name,
 					.root = a->root,
 					.path = a->key,
-					.index = new_name ? &nodes_index : NULL,
+					.index = &nodes_index,
 					.change = on_change,
 					.progress = on_progress,
 					.ctx = t};

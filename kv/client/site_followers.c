@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "kv/client/site_internal.h"
+#include "kv/snapshot_stamp.h"
 
 #define ADMIN_RECORDS 100u /* of the catalog: the role mirror leaves them to others */
 #define BASE_PREFIX   "mirror-%08" PRIx32 "-" /* with the beginning of the standby's id */
@@ -134,6 +135,6 @@ bool kv_mirror_may_write(const struct txn_mini *m, uint32_t pass)
 
 	if (m->read_count > 0 || pass == 0)
 		return false;
-	return kv__follower_is_own_put(m, pass) ||
+	return kv__follower_is_own_put(m, pass) || kv_witness_is_put(m) ||
 	       (kv__snap_edit_decode(m, &was, &now) && may_edit(&was, &now, pass));
 }

@@ -12,7 +12,7 @@ struct backup_head {
 	uint8_t store[KV_CLUSTER_ID_SIZE];
 	uint32_t cluster_number;
 	uint64_t time_ns;  /* of the snapshot */
-	uint64_t id, base; /* random, not 0. The base of a full backup is 0 */
+	uint64_t id, base; /* unique, not 0. The base of a full backup is 0 */
 	uint32_t sequence; /* a full backup has 0, another one that of its base + 1 */
 	uint64_t entries;  /* names in the tree, with the top */
 	uint64_t bytes;	   /* of data in the tree, without holes */
@@ -99,6 +99,8 @@ struct backup_job {
 	/* Or NULL. With another cluster number it is not used; ERR_IDENTITY with another store,
 	 * ERR_INVAL if its top has neither the path nor the inode of this one. */
 	const struct backup_file *base;
+	/* The store has a witness of this snapshot, and of the base's (README.md, "Witnesses"). */
+	bool witnessed, base_witnessed;
 	int scratch; /* an empty file for the manifest; borrowed */
 	/* May block. No bytes announce a copy of the manifest. */
 	int (*write)(void *ctx, struct slice data, struct msg *m);
@@ -107,8 +109,8 @@ struct backup_job {
 	uint64_t size; /* of the archive, afterwards */
 };
 
-/* Can the backup @h store single blocks of the files that have changed since @base? */
-bool backup_adds_layers(const struct backup_head *h, const struct backup_head *base);
+/* Can the backup store single blocks of the files that have changed since its base? */
+bool backup_adds_layers(const struct backup_job *j);
 /* From a fiber. Completes j->head. After an error the output lacks its end. */
 int backup_write(struct backup_job *j, struct msg *m);
 

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "base/random.h"
 #include "base/u64.h"
 #include "tools/backup/backup_internal.h"
 
@@ -19,7 +20,6 @@
  * those of its layers. */
 struct known {
 	uint64_t data_id, data_version, size;
-	int64_t mtime_ns; /* a store that runs from old copies of its disks repeats versions */
 	union {
 		uint64_t offset;
 		struct {
@@ -38,7 +38,6 @@ struct writing {
 	struct buf layers; /* of the present file */
 	struct backup_merge merge;
 	uint32_t format; /* of the scratch file */
-	uint32_t crcs_from; /* archives with a lower sequence have format 1 */
 	struct fs_tree_walk *walk;
 	struct pax_writer *pax;
 	uint32_t crc;	    /* of the job's `size` bytes */
@@ -70,15 +69,13 @@ static void remember(struct writing *w, const struct backup_reader *r)
 	size_t first_run = w->known_runs.len / sizeof(*r->e.runs);
 	struct known *k;
 
-	if (first_run > UINT32_MAX || (c->layer_count > 0 && w->format < BACKUP_FORMAT_LAYERS))
+	if (first_run > UINT32_MAX || !c->place.has_crc ||
+	    (c->layer_count > 0 && w->format < BACKUP_FORMAT_LAYERS))
 		return; /* its data is stored again */
-	if (!c->place.has_crc && c->place.sequence >= w->crcs_from)
-		w->crcs_from = c->place.sequence + 1;
 	k = &w->known[w->known_count++];
 	*k = (struct known){.data_id = a->data_id,
 			    .data_version = a->data_version,
 			    .size = a->size,
-			    .mtime_ns = a->mtime_ns,
 			    .offset = c->place.offset,
 			    .first_run = (uint32_t)first_run,
 			    .sequence = c->place.sequence,
@@ -132,16 +129,29 @@ static int load_base(struct writing *w, struct msg *m)
 	return err || (buf_ok(&w->known_runs) && buf_ok(&w->known_layers)) ? err : no_memory(m);
 }
 
-bool backup_adds_layers(const struct backup_head *h, const struct backup_head *base)
+bool backup_adds_layers(const struct backup_job *j)
 {
-	return base->snapshot && base->cluster_number == h->cluster_number &&
+	const struct backup_head *h = &j->head, *base = &j->base->head;
+
+	return j->base_witnessed && base->snapshot && base->cluster_number == h->cluster_number &&
 	       base->snapshot < h->snapshot && base->stamp <= h->stamp;
 }
 
-static bool is_unchanged(const struct known *k, const struct fs_tree_entry *e)
+/* It needs no witness: writes of two histories have different times, and no program sets a ctime. */
+static uint64_t timed_version(const struct fs_attr *a)
 {
-	return k->data_version == e->attr.data_version && k->size == e->attr.size &&
-	       k->mtime_ns == e->attr.mtime_ns;
+	uint64_t state = (uint64_t)a->ctime_ns;
+
+	state = splitmix64(&state) ^ (uint64_t)a->mtime_ns;
+	return splitmix64(&state) ^ a->data_version;
+}
+
+static bool is_unchanged(const struct writing *w, const struct known *k,
+			 const struct fs_tree_entry *e)
+{
+	return k->size == e->attr.size &&
+	       ((w->job->base_witnessed && k->data_version == e->attr.data_version) ||
+		k->data_version == timed_version(&e->attr));
 }
 
 /* The contents of @e, or earlier ones that can take a layer; otherwise NULL. */
@@ -152,9 +162,9 @@ static const struct known *find_known(const struct writing *w, const struct fs_t
 	if (w->known && S_ISREG(e->attr.mode) && !e->link)
 		k = bsearch(&(struct known){.data_id = e->attr.data_id}, w->known, w->known_count,
 			    sizeof(*k), by_data_id);
-	if (!k || is_unchanged(k, e))
+	if (!k || is_unchanged(w, k, e))
 		return k;
-	if (!backup_adds_layers(&w->job->head, &w->job->base->head) || k->sequence < w->crcs_from)
+	if (!backup_adds_layers(w->job))
 		return NULL;
 	return e->attr.size >= LAYERED_SIZE && k->data_version < e->attr.data_version ? k : NULL;
 }
@@ -167,7 +177,7 @@ static struct backup_layer recall(const struct writing *w, const struct known *k
 
 	*whole = (struct fs_tree_run){.len = k->size};
 	return (struct backup_layer){
-		.place = {k->sequence, k->offset, k->crc, k->sequence >= w->crcs_from},
+		.place = {k->sequence, k->offset, k->crc, true},
 		.runs = k->run_count == WHOLE || !runs ? whole : runs + k->first_run,
 		.run_count = k->run_count == WHOLE ? 1 : k->run_count};
 }
@@ -178,7 +188,7 @@ static unsigned wants(void *ctx, const struct fs_tree_entry *e)
 
 	if (!k)
 		return FS_TREE_ALL;
-	return is_unchanged(k, e) ? FS_TREE_DETAILS : FS_TREE_ALL | FS_TREE_SELECTED;
+	return is_unchanged(ctx, k, e) ? FS_TREE_DETAILS : FS_TREE_ALL | FS_TREE_SELECTED;
 }
 
 static int by_containment(const void *a, const void *b)
@@ -349,11 +359,13 @@ static int put_layered_record(struct writing *w, const struct fs_tree_entry *e, 
 static int put_entry(struct writing *w, struct fs_tree_entry e, struct msg *m)
 {
 	const struct known *k = find_known(w, &e);
-	bool same = k && is_unchanged(k, &e);
+	bool same = k && is_unchanged(w, k, &e);
 	struct fs_tree_run whole;
 	struct backup_layer had;
 	int err;
 
+	if (!w->job->witnessed)
+		e.attr.data_version = timed_version(&e.attr);
 	if (!k || (!same && backup__data_bytes(&e) == backup__run_bytes(e.all_runs, e.all_run_count)))
 		return put_whole(w, &e, m);
 	buf_reset(&w->layers);

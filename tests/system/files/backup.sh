@@ -337,13 +337,14 @@ test_archives_of_the_release() {
 	echo newer >"$MNT/hurt/new"
 	"$old" backup old1 --base old0
 	echo newest >"$MNT/hurt/z"
-	"$PAXFS" backup old2 --base old1
+	"$PAXFS" backup old2 --base old1 2>&1 | grep 'no record of old1'
 	restore <(gzip -1 <old0) old{1,2} --into released
 	same "$MNT" "$OTHER/mnt/released"
 	restore old{0,1} --path hurt/link --into hurt.link
 	cmp "$MNT/hurt/a" "$OTHER/mnt/hurt.link"
 	spoil old1 newer
-	refused "possibly damaged file .*: hurt/new$" restore old0 bad old2 --path hurt --skip-damaged
+	refused "possibly damaged file .*: hurt/new$" restore old0 bad --path hurt --skip-damaged
+	cp "$MNT/hurt/z" "$OTHER/mnt/hurt"
 	lacks hurt new
 	"$old" backup old3 --base old2
 	PAXFS=$old restore old{0..3} --into by_release
@@ -438,23 +439,45 @@ test_an_interrupted_backup_leaves_nothing() {
 }
 
 other_down() { "$PAXFS" local down --force --data "$OTHER/data"; }
-write_and_back_up() { # write_and_back_up TEXT OPTION...: to $T/TEXT
-	"$PAXFS" local up --data "$OTHER/data" --mount "$OTHER/mnt"
-	echo "$1" | dd of="$OTHER/mnt/reset/f" conv=notrunc status=none
-	"$PAXFS" backup --endpoints "$(cat "$OTHER/data/endpoints")" --path /reset "$T/$1" "${@:2}"
-	other_down
+other_up() { "$PAXFS" local up --data "$OTHER/data" --mount "$OTHER/mnt"; }
+other_backup() { "$PAXFS" backup --endpoints "$(cat "$OTHER/data/endpoints")" --path /reset "$@"; }
+overwrite() { # overwrite FILE BLOCK TEXT: the mtime does not show it
+	echo "$3" | dd of="$OTHER/mnt/reset/$1" bs=32k seek="$2" conv=notrunc,fsync status=none
+	touch -d @1 "$OTHER/mnt/reset/$1"
 }
-# Both writes give the file the same data version.
+
+# The small file gets the same data version twice. Block 1 of the large one goes back without a write.
 test_a_store_from_old_disk_images() {
+	local wrong=
+
+	cd "$T"
 	mkdir "$OTHER/mnt/reset"
-	echo AAAA >"$OTHER/mnt/reset/f"
+	head -c 2M /dev/urandom >"$OTHER/mnt/reset/large"
+	overwrite small 0 AAAA
+	other_backup common --blocks
 	other_down
-	cp -a "$OTHER/data" "$T/image"
-	write_and_back_up BBBB
+	cp -a "$OTHER/data" image
+	other_up
+	overwrite small 0 BBBB
+	overwrite large 1 BBBB
+	for how in --quiet --blocks; do other_backup lost$how $how; done
+	other_down
 	rm -r "$OTHER/data"
-	mv "$T/image" "$OTHER/data"
-	write_and_back_up CCCC --base "$T/BBBB"
-	[ "$(tar -xOf "$T/CCCC" --exclude .paxfs-manifest)" = CCCC ]
+	mv image "$OTHER/data"
+	other_up
+	overwrite small 0 CCCC
+	for block in 2 3; do overwrite large $block CCCC; done
+	for n in 1 2; do # these take the snapshot ids of the lost backups
+		other_backup next$n --blocks --base common -o json | jq -e '.stored_bytes == 65536 + 5'
+	done
+	for how in --quiet --blocks; do
+		other_backup after$how $how --base lost$how 2>out
+		restore {lost,after}$how --into back$how
+		diff -r "$OTHER/mnt"/{reset,back$how} && grep 'no record of lost' out || wrong+=" $how"
+	done
+	[ -z "$wrong" ] || die "wrong with$wrong"
+	touch "$OTHER/mnt/reset"/*
+	other_backup touched --base after--quiet | grep '0 changed files'
 }
 
 run_tests

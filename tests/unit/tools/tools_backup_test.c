@@ -44,9 +44,10 @@ static int try_backup(struct backup_job j, const char *name, struct backup_file 
 static struct backup_file backup(struct fsx_mount *m, fs_ino top, const char *name,
 				 const struct backup_file *base)
 {
+	struct backup_job j = {m->fs, top, .base = base, .witnessed = true, .base_witnessed = true};
 	struct backup_file f;
 
-	CHECK_OK(try_backup((struct backup_job){.fs = m->fs, .top = top, .base = base}, name, &f));
+	CHECK_OK(try_backup(j, name, &f));
 	return f;
 }
 
@@ -575,6 +576,8 @@ static struct backup_job blocks_job(struct fsx_mount *m, fs_ino top, const struc
 	return (struct backup_job){.fs = m->fs,
 				   .top = top,
 				   .base = base,
+				   .witnessed = true,
+				   .base_witnessed = true,
 				   .head = {.snapshot = ++snapshots, .stamp = m->x->version}};
 }
 
@@ -693,6 +696,31 @@ FSC_CASE(a_layer_needs_a_base_of_an_earlier_snapshot)
 	close_all(f, 4);
 }
 
+FSC_CASE(a_base_without_a_witness_proves_only_equal_times)
+{
+	fs_ino top = fsc_mkdir(m, ROOT, "tree"), image = plant_image(m, top);
+	fs_ino file = fsc_file(m, top, "file", "text");
+	struct backup_job j;
+	struct backup_file f[3];
+	struct fs_key k;
+
+	(void)backup_blocks(m, top, f, 0);
+	change_secretly(m, image);
+	j = blocks_job(m, top, &f[0]);
+	j.witnessed = j.base_witnessed = false;
+	CHECK_OK(try_backup(j, "all again", &f[1]));
+	CHECK_INT_EQ(f[1].head.stored_bytes, IMAGE_SIZE + 4);
+
+	change_secretly(m, file);
+	CHECK_OK(fsc_link(m, file, top, "a new ctime"));
+	fs__key_inode(&k, file);
+	fsx_find(m->x, fs__key_slice(&k))->value.data[FS_F_DATA_VERSION.offset]--;
+	j.base = &f[1];
+	CHECK_OK(try_backup(j, "by times", &f[2]));
+	CHECK_INT_EQ(f[2].head.stored_bytes, 4);
+	close_all(f, 3);
+}
+
 FSC_CASE(a_damaged_layer_costs_its_file_until_it_is_replaced)
 {
 	fs_ino top = fsc_mkdir(m, ROOT, "tree"), image = plant_image(m, top);
@@ -734,6 +762,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_layer_has_only_the_changed_blocks),
 	CHECK_TEST(layers_restore_each_state_of_random_histories),
 	CHECK_TEST(a_layer_needs_a_base_of_an_earlier_snapshot),
+	CHECK_TEST(a_base_without_a_witness_proves_only_equal_times),
 	CHECK_TEST(a_damaged_layer_costs_its_file_until_it_is_replaced),
 };
 CHECK_MAIN(tests)

@@ -37,6 +37,7 @@ static const char restore_help[] =
 
 #define TICK_NS	   (100 * NS_PER_MS)
 #define SILENCE_NS NS_PER_S /* before the first line of progress */
+#define SLOT_SHIFT 48u	    /* a backup's id begins with the slot of its witness */
 
 struct backup_args {
 	struct cli_client_options o;
@@ -360,7 +361,30 @@ static int find_top(const struct mounted_path *p, struct backup_job *j, struct m
 	return err;
 }
 
-static int write_archive(const struct backup_args *a, struct cli_session *s,
+static int use_witnesses(struct backup_args *a, struct cli_session *s, const struct kv_snap *snap,
+			 struct backup_job *j, struct msg *m)
+{
+	int err = 0;
+
+	j->head.id %= 1ull << SLOT_SHIFT;
+	j->head.id |= (uint64_t)kv_witness_slot(snap) << SLOT_SHIFT;
+	if (j->base)
+		err = kv_witness_find(s->client, (uint16_t)(j->base->head.id >> SLOT_SHIFT),
+				      j->base->head.time_ns, &j->base_witnessed);
+	if (err)
+		return msg_set(m, err, "cannot ask the store about %s: %s", a->base, err_text(err));
+	if (!snapshot_may_keep(s))
+		return 0;
+	err = kv_witness_put(s->client, snap);
+	j->witnessed = !err;
+	if (!err || err == ERR_INTERRUPTED)
+		return err ? msg_set(m, err, "%s", err_text(err)) : 0;
+	progress_line_clear(&a->line);
+	return cli_error(0, "warning: the store cannot record this backup, so the next one may be "
+			    "larger: %s", err_text(err));
+}
+
+static int write_archive(struct backup_args *a, struct cli_session *s,
 			 const struct kv_snap *snap, struct backup_job *j, struct msg *m)
 {
 	struct fs_backend backend;
@@ -378,6 +402,8 @@ static int write_archive(const struct backup_args *a, struct cli_session *s,
 		err = kv_snap_stamp(s->client, snap, &j->head.stamp, m);
 	if (!err && a->path)
 		err = find_top(&a->found, j, m);
+	if (!err)
+		err = use_witnesses(a, s, snap, j, m);
 	if (!err)
 		err = backup_write(j, m);
 	fs_close(j->fs);
@@ -445,6 +471,23 @@ static int write_from_snapshot(struct backup_args *a, struct cli_session *s, str
 	return err ? err : commit_archive(a, s, j, m);
 }
 
+static void explain_size(const struct backup_args *a, const struct backup_job *j)
+{
+	bool has_data = j->head.stored_files > 0;
+
+	if (!j->head.base)
+		cli_error(0, "a rescue lies between %s and this backup, which is therefore a full one",
+			  a->base);
+	else if (has_data && !j->base_witnessed && (j->witnessed || a->blocks))
+		cli_error(0, "the store has no record of %s, so this backup may repeat its data. "
+			     "Causes: the store went back to old disks, or the base was made before "
+			     "0.6.0 or without the role mirror or admin", a->base);
+	else if (has_data && a->blocks && !backup_adds_layers(j))
+		cli_error(0, "this backup has each changed file as a whole, because %s %s", a->base,
+			  a->files->head.snapshot ? "is not of an earlier snapshot"
+						  : "was made without --blocks");
+}
+
 static int run_backup(struct cli_session *s, void *ctx)
 {
 	struct backup_args *a = ctx;
@@ -471,14 +514,8 @@ static int run_backup(struct cli_session *s, void *ctx)
 	if (err)
 		return failure(a, s, err, &m);
 	progress_line_clear(&a->line);
-	if (a->base && !j.head.base)
-		cli_error(0, "a rescue lies between %s and this backup, which is therefore a full one",
-			  a->base);
-	else if (a->base && a->blocks && j.head.stored_files > 0 &&
-		 !backup_adds_layers(&j.head, &a->files->head))
-		cli_error(0, "this backup has each changed file as a whole, because %s %s", a->base,
-			  a->files->head.snapshot ? "is not of an earlier snapshot"
-						  : "was made without --blocks");
+	if (a->base)
+		explain_size(a, &j);
 	made.head = j.head;
 	made.size = j.size;
 	if (a->o.json)

@@ -103,7 +103,7 @@ static void write_batch(struct fs *fs, struct fs_atime *batch, uint32_t n)
 	int err = ERR_CONDITION;
 
 	fs__op_begin(&op, fs);
-	while (left > 0 && err == ERR_CONDITION) {
+	while (left > 0 && err == ERR_CONDITION && fs__exclusive_check(fs) == 0) {
 		struct fs_key k;
 
 		fs__op_reset(&op);

@@ -12,6 +12,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "fs/rights/file_call.h"
+#include "fs/fence/fs_exclusive.h"
 #include "fs/format.h"
 #include "fs/fs.h"
 
@@ -231,6 +232,11 @@ struct fs {
 	bool abandoned; /* closing was interrupted: nothing is asked of the store any more */
 	struct fs_stats stats;
 	struct fs_prefetch *prefetch; /* prefetch.c; NULL: none yet */
+	struct {
+		struct fs_exclusive own;
+		uint64_t session; /* the record has named this one */
+		bool is_lost;
+	} exclusive;
 };
 
 struct fs *fs__new(const struct fs_backend *b, const struct fs_options *o); /* without a request */

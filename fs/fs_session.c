@@ -145,7 +145,9 @@ int fs_file_lock(struct fs_file *f, const struct fs_lock *want, struct fs_lock_w
 		if (f->lock_lost)
 			return fs_file_lost_lock(f);
 		epoch = fs->epoch;
-		err = fs_lock_set(fs, ino, want, w);
+		err = want->mode == FS_LOCK_NONE ? 0 : fs__exclusive_check(fs);
+		if (!err)
+			err = fs_lock_set(fs, ino, want, w);
 		if (!err && want->mode != FS_LOCK_NONE) /* another owner may have removed the note */
 			note_locker(f, want);
 		if (!again(fs, epoch, err))
@@ -305,6 +307,7 @@ void fs__session_changed(struct fs *fs, uint64_t was, uint64_t now, uint32_t cal
 	fs->holds->lost = fs->holds->session != 0;
 	lock__session_changed(fs);
 	fs__hints_forget(&fs->hints);
+	fs__exclusive_renew(fs);
 	if (fs__background(fs, after, (uint64_t)(uintptr_t)r) == 0) {
 		fs->handover.renewals++;
 		return;

@@ -230,8 +230,12 @@ static void note_stamp(struct fs *fs, uint64_t stamp)
 static int execute(struct fs_op *op, const struct txn_large *l)
 {
 	struct txn_executor *x = op->fs->b.executor;
-	int err = l ? x->commit(x, l, &op->r) : fs__exec_with_grace(op);
+	bool changes = op->m.mut_count > 0 && op->m.purpose == TXN_FOR_PROGRAM;
+	int err = changes ? fs__exclusive_check(op->fs) : 0;
 
+	if (err)
+		return l && err != ERR_SESSION ? ERR_CANCELED : err; /* a commit has had no effect */
+	err = l ? x->commit(x, l, &op->r) : fs__exec_with_grace(op);
 	if (!err && op->m.mut_count > 0)
 		note_stamp(op->fs, op->r.stamp);
 	return err;

@@ -36,6 +36,7 @@ struct mount_options {
 	uint64_t entry_timeout_ns, attr_timeout_ns; /* the kernel keeps them so long, true or not */
 	bool observer; /* read-only, and the store lets it write no record */
 	bool idmap;    /* allows id-mapped mounts, so most requests lack their caller's ids */
+	bool exclusive; /* among the mounts with this option, one at a time owns the root */
 	uint32_t store_owner; /* the user who runs a local store; UINT32_MAX: not given */
 	uint32_t txn_memory_mib; /* of one view */
 	uint32_t txn_max;	 /* views of one user */

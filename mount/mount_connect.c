@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "fs/fence/fs_exclusive.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/mount_calls.h"
@@ -49,6 +50,24 @@ static void releasing(void *ctx, uint16_t place)
 {
 	mount__attrs_expire_place(ctx, place);
 	mount__keep_hurry(ctx);
+}
+
+static void exclusive_lost(void *ctx)
+{
+	const struct mount *mt = ctx;
+
+	log_error(LOG_NAME ": this mount has lost the exclusive use of its directory, and refuses all "
+			   "changes: unmount it",
+		  mt->cfg->mountpoint);
+}
+
+static int take_exclusive(struct mount *mt)
+{
+	struct fs_exclusive x = {.dir = mt->top, .lost = exclusive_lost};
+	int err = fs_exclusive_take(mt->fs, &x, mt->cfg->connect_timeout_ns, mt->msg);
+
+	mt->state->head->exclusive_token = x.token;
+	return err;
 }
 
 static int check_level(struct mount *mt)
@@ -146,9 +165,13 @@ int mount__connect(struct mount *mt, bool session)
 	o.cache_fsync = mount_options_claims(mt->cfg->options) && !o.observer;
 	fs_backend_kv(&mt->backend, mt->client, loop_env(mt->loop), loop_fibers(mt->loop));
 	err = open_fs(mt, &o, session);
-	if (!err)
-		fs_pins_enable(mt->fs, mount__pinned);
-	return err;
+	if (err)
+		return err;
+	fs_pins_enable(mt->fs, mount__pinned);
+	fs_exclusive_inherit(mt->fs, &(struct fs_exclusive){.dir = mt->state->head->top,
+							    .token = mt->state->head->exclusive_token,
+							    .lost = exclusive_lost});
+	return 0;
 }
 
 int mount__connect_first(struct mount *mt)
@@ -157,6 +180,8 @@ int mount__connect_first(struct mount *mt)
 
 	if (!err)
 		err = mount__root_begin(mt);
+	if (!err && mt->cfg->options->exclusive)
+		err = take_exclusive(mt);
 	if (err)
 		return err;
 	if (!mt->cfg->options->snapshot && !mount__root_lists_steps(mt))

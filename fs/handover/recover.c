@@ -165,6 +165,9 @@ int fs_recover(struct fs *fs, struct msg *m)
 	err = hold_open_orphans(fs);
 	if (err)
 		return msg_set(m, err, "cannot reopen the files: %s", err_text(err));
+	err = fs__exclusive_check(fs); /* while the former session's record keeps others out */
+	if (err && !fs->exclusive.is_lost)
+		return msg_set(m, err, "cannot keep the directory's exclusive use: %s", err_text(err));
 	err = end_former(fs, true, m);
 	if (!err && fs->holds->session)
 		hold__look_for_dead(fs);

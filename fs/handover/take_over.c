@@ -277,4 +277,5 @@ void fs_take_over(struct fs *fs, struct slice saved)
 	while (next_item(&d, &it))
 		take_item(fs, &it);
 	hold__kick(fs);
+	fs__exclusive_renew(fs);
 }

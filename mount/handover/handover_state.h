@@ -101,6 +101,7 @@ struct handover_head {
 	uint64_t view_lookups[HANDOVER_VIEW_SLOTS]; /* the kernel's references to each range of ids */
 	int32_t name_threads[HANDOVER_NAMES];	    /* mount_names.c */
 	struct handover_mapped mapped[HANDOVER_MAPPED]; /* by number; a collision forgets the other */
+	uint64_t exclusive_token;			/* of -o exclusive, which 0.5.0 refuses; or 0 */
 };
 
 struct handover_state { /* one process's mapping */

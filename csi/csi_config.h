@@ -11,6 +11,8 @@ struct csi_config {
 	const char *endpoints; /* NULL: those in the key file */
 	const char *paxfs;     /* the program: a path, or a name in $PATH */
 	const char *name;      /* of the driver, which is also the provisioner */
+	/* node, controller */
+	const char *shared_addresses; /* the directory that shows `config_map`; NULL: none */
 	/* anchor, node */
 	const char *state_dir;  /* exists */
 	const char *ready_file; /* NULL: none */
@@ -22,6 +24,7 @@ struct csi_config {
 	const char *prefix;
 	const char *api_server; /* NULL: the one in the pod's environment */
 	const char *account_dir;
+	const char *config_map; /* NAMESPACE/NAME; NULL: none */
 	uint64_t interval_ms;
 };
 

@@ -45,6 +45,8 @@ static const struct setting {
 	 "the key to the store (default: $PAXFS_KEY_FILE)"},
 	{"name", "NAME", NODE | CONTROLLER, &config.name, "paxfs.csi", "the driver's name"},
 	{"paxfs", "PROGRAM", NODE | CONTROLLER, &config.paxfs, "paxfs", "the paxfs command"},
+	{"shared-addresses", "DIR", NODE | CONTROLLER, &config.shared_addresses, NULL,
+	 "where the pod sees the controller's --config-map"},
 	{"state-dir", "DIR", ANCHOR | NODE, &config.state_dir, "/run/paxfs-csi",
 	 "the directory that `anchor` and `node` share"},
 	{"node-id", "NAME", NODE, &config.node_id, NULL, "this machine's name in Kubernetes (required)"},
@@ -60,7 +62,9 @@ static const struct setting {
 	 "the API server (default: from the pod's environment)"},
 	{"account-dir", "DIR", CONTROLLER, &config.account_dir,
 	 "/var/run/secrets/kubernetes.io/serviceaccount", "token and CA"},
-	{"interval", "TIME", CONTROLLER, &interval, "3s", "how often to list claims and volumes"},
+	{"config-map", "NAMESPACE/NAME", CONTROLLER, &config.config_map, NULL,
+	 "note the servers' addresses in this ConfigMap"},
+	{"interval", "TIME", CONTROLLER, &interval, "3s", "how often to act on claims and volumes"},
 };
 
 static _Noreturn void help(const struct role *role)
@@ -121,6 +125,8 @@ static int complete_config(const struct role *role, struct msg *m)
 		return msg_set(m, ERR_USAGE, "name the store with --key-file or --endpoints");
 	if (role->bit == NODE && !config.node_id)
 		return msg_set(m, ERR_USAGE, "node needs --node-id");
+	if (config.config_map && !strchr(config.config_map, '/'))
+		return msg_set(m, ERR_USAGE, "--config-map needs NAMESPACE/NAME");
 	if (parse_value(&rule, "--interval", interval, &config.interval_ms, m))
 		return ERR_USAGE;
 	snprintf(socket, sizeof(socket), REGISTRY "/%s.sock", config.name);

@@ -2,15 +2,17 @@
 #include <csi.pb-c.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
 #include "base/env.h"
 #include "base/err.h"
 #include "base/logger.h"
+#include "base/mem.h"
 #include "base/mono_clock.h"
 #include "base/version.h"
-#include "csi/csi_config.h"
+#include "csi/csi_addresses.h"
 #include "csi/mounts/staged.h"
 #include "csi/node/volume_calls.h"
 
@@ -161,6 +163,29 @@ static void serve(void *config)
 	grpc_serve(listener, c->socket, &service);
 }
 
+/* kubelet's directory is on the machine's disk, and every manifest mounts it. */
+static void keep_addresses(const struct csi_config *c)
+{
+	const char *end = strstr(c->socket, "/plugins_registry/");
+	char *dir = end ? mem_must_printf("%.*s/plugins/%s", (int)(end - c->socket), c->socket, c->name)
+			: mem_must_printf("%s/addresses", c->state_dir);
+
+	csi_addresses_keep(c, dir, NULL, NULL);
+	mem_free(dir);
+}
+
+/* kubelet gives this score only to the critical classes, which preempt. With its default, the kernel
+ * would kill the mounts before the pods that use them. */
+static void avoid_oom_killer(void)
+{
+	int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
+
+	if (fd < 0 || write(fd, "-997", 4) < 0)
+		log_warn("cannot protect the mounts from the OOM killer: %s", strerror(errno));
+	if (fd >= 0)
+		close(fd);
+}
+
 int csi_node_run(const struct csi_config *c, struct msg *m)
 {
 	renewal_ns = mmap(NULL, sizeof(*renewal_ns), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS,
@@ -168,5 +193,8 @@ int csi_node_run(const struct csi_config *c, struct msg *m)
 	if (renewal_ns == MAP_FAILED)
 		return msg_set(m, ERR_NOMEM, "out of memory");
 	become_unregistered(c, VERDICT_NS);
+	if (getenv("KUBERNETES_SERVICE_HOST"))
+		avoid_oom_killer();
+	keep_addresses(c);
 	return staged_run(c, serve, (void *)c, m);
 }

@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -21,7 +22,8 @@
 struct address_book {
 	struct kv_memory memory; /* as it was read */
 	char *endpoints, *dir, *read;
-	char name[16];
+	const char *subject; /* the file's first line: the endpoints, or "" */
+	char name[NAME_MAX + 1];
 	bool told_use;
 
 	/* as it was read or last written */
@@ -53,7 +55,7 @@ static void parse(struct address_book *b)
 	char *rest = b->read, *endpoints = strsep(&rest, "\n"), *cluster = strsep(&rest, " ");
 	char *version = strsep(&rest, " "), *addresses = strsep(&rest, "\n");
 
-	if (!rest || strcmp(endpoints, b->endpoints) != 0 ||
+	if (!rest || strcmp(endpoints, b->subject) != 0 ||
 	    !cluster_id_parse(cluster, b->memory.cluster) ||
 	    !cli_parse_u64(version, 0, UINT64_MAX, &b->version))
 		return;
@@ -85,7 +87,7 @@ static char *other_addresses(const struct address_book *b, const struct kv_layou
 	char *list = mem_must_alloc((size_t)NODES_KEPT * ADDRESS_SIZE_MAX + 1), *end = list;
 
 	for (uint32_t i = l->node_count, kept = 0; i-- > 0 && kept < NODES_KEPT;)
-		if (!address_list_has(b->endpoints, l->nodes[i].address))
+		if (!address_list_has(b->subject, l->nodes[i].address))
 			end += snprintf(end, ADDRESS_SIZE_MAX + 1, "%s%s", kept++ ? "," : "",
 					l->nodes[i].address);
 	return list;
@@ -106,7 +108,7 @@ static void learn(struct kv_memory *m, const struct kv_layout *l)
 	if (needed && (!same || strcmp(addresses, b->addresses) != 0 ||
 		       KV_CLUSTER_NUMBER(l->version) != KV_CLUSTER_NUMBER(b->version)))
 		own_writer_put(&b->writer,
-			       mem_must_printf("%s\n%s %" PRIu64 " %s\n", b->endpoints, cluster,
+			       mem_must_printf("%s\n%s %" PRIu64 " %s\n", b->subject, cluster,
 					       l->version, addresses));
 	else if (!needed && (b->addresses[0] || KV_CLUSTER_NUMBER(b->version) > 0))
 		own_writer_put(&b->writer, mem_must_strdup(""));
@@ -176,7 +178,9 @@ void address_book_forget(const char *endpoints)
 
 struct kv_memory *address_book_open(const char *endpoints)
 {
-	char *dir = choose_dir();
+	const char *file = secure_getenv("PAXFS_ADDRESS_FILE");
+	const char *slash = file && file[0] == '/' ? strrchr(file + 1, '/') : NULL;
+	char *dir = slash ? mem_must_printf("%.*s", (int)(slash - file), file) : choose_dir();
 	struct address_book *b;
 
 	if (!dir)
@@ -185,7 +189,11 @@ struct kv_memory *address_book_open(const char *endpoints)
 	b->memory = (struct kv_memory){.addresses = "", .learn = learn, .check = check, .used = used};
 	b->endpoints = mem_must_strdup(endpoints);
 	b->dir = dir;
-	snprintf(b->name, sizeof(b->name), "%08x", crc32c(0, endpoints, strlen(endpoints)));
+	b->subject = slash ? "" : b->endpoints;
+	if (slash)
+		snprintf(b->name, sizeof(b->name), "%s", slash + 1);
+	else
+		snprintf(b->name, sizeof(b->name), "%08x", crc32c(0, endpoints, strlen(endpoints)));
 	own_writer_init(&b->writer, b->dir, b->name);
 	load(b);
 	b->addresses = mem_must_strdup(b->memory.addresses);

@@ -3,7 +3,9 @@
  * One file for each list, of two lines:
  *
  *     ENDPOINTS
- *     CLUSTER VERSION ADDRESSES */
+ *     CLUSTER VERSION ADDRESSES
+ *
+ * $PAXFS_ADDRESS_FILE names one file for all lists. Its first line is empty, and it has every node. */
 #ifndef PAXFS_TOOLS_CLI_ADDRESS_BOOK_H
 #define PAXFS_TOOLS_CLI_ADDRESS_BOOK_H
 

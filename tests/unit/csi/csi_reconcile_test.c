@@ -2,6 +2,7 @@
  * place of the API server and of `paxfs`. Both write each call to standard error. */
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -100,13 +101,13 @@ static void begin_round(void)
 
 static int list(const char *path, json_t **answer, struct msg *m)
 {
-	json_t *item = strcmp(path, CLAIMS) == 0 ? world.claim : world.volume;
+	json_t *item = strstr(path, CLAIMS) ? world.claim : world.volume;
 
-	if (strcmp(path, CLASSES) == 0) {
+	if (strstr(path, CLASSES)) {
 		begin_round();
 		item = world.class;
 	}
-	if (strcmp(path, world.failing) == 0)
+	if (world.failing[0] && strstr(path, world.failing))
 		return msg_set(m, world.err, "refused");
 	*answer = json_pack("{s:[O*]}", "items", item);
 	return 0;
@@ -115,6 +116,23 @@ static int list(const char *path, json_t **answer, struct msg *m)
 int kube_api_open(UNUSED struct kube_api *api, UNUSED const struct csi_config *c, UNUSED struct msg *m)
 {
 	return 0;
+}
+
+/* Without a watch, each round lists. */
+int kube_stream_open(UNUSED const struct kube_api *api, UNUSED const char *path,
+		     UNUSED struct kube_stream *s, UNUSED struct msg *m)
+{
+	return ERR_IO;
+}
+
+int kube_stream_close(UNUSED const struct kube_api *api, UNUSED struct kube_stream *s,
+		      UNUSED struct msg *m)
+{
+	abort();
+}
+
+void kube_api_wait(UNUSED const struct kube_api *api, UNUSED uint64_t ms)
+{
 }
 
 int kube_request(UNUSED const struct kube_api *api, const char *method, const char *path,
@@ -156,6 +174,7 @@ WRAP(int, csi_command, UNUSED const struct csi_config *c, const char *const *arg
 static void control(UNUSED void *ctx)
 {
 	alarm(30);
+	CHECK(setenv("PAXFS_CACHE_DIR", "", 1) == 0);
 	logger_set_level(LOG_ERROR_);
 	CHECK(pipe(world.removing) == 0);
 	_exit(-csi_controller_run(&config, NULL));

@@ -1,5 +1,12 @@
 # The paxfs driver. The manual's page kubernetes.md shows how to fill in the image, and to make the two Secrets.
 # `make manifest` generates this file from packaging/helm/paxfs.
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata: {name: paxfs-node}
+description: An update runs a second pod on each machine. On a full machine it waits, and evicts nobody.
+value: 1000000000
+preemptionPolicy: Never
+---
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -20,6 +27,13 @@ apiVersion: v1
 kind: ServiceAccount
 metadata: {name: controller, namespace: paxfs}
 ---
+# The controller notes here where the store's servers are. It stays as long as the keys.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: addresses
+  namespace: paxfs
+---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {name: paxfs}
@@ -31,16 +45,27 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: paxfs-controller}
 rules:
-  - {apiGroups: [""], resources: [persistentvolumes], verbs: [list, create, patch, delete]}
-  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list]}
+  - {apiGroups: [""], resources: [persistentvolumes], verbs: [list, watch, create, patch, delete]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, watch]}
   - {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [patch]}
   - {apiGroups: [""], resources: [events], verbs: [create]}
-  - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [list]}
+  - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {name: paxfs-controller}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: paxfs-controller}
+subjects: [{kind: ServiceAccount, name: controller, namespace: paxfs}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: controller, namespace: paxfs}
+rules: [{apiGroups: [""], resources: [configmaps], resourceNames: [addresses], verbs: [patch]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: controller, namespace: paxfs}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: controller}
 subjects: [{kind: ServiceAccount, name: controller, namespace: paxfs}]
 ---
 apiVersion: apps/v1
@@ -91,7 +116,7 @@ spec:
       hostNetwork: true
       hostPID: true # a mount looks up its callers in /proc
       nodeSelector: {"kubernetes.io/os":"linux"}
-      priorityClassName: system-node-critical
+      priorityClassName: paxfs-node
       terminationGracePeriodSeconds: 300
       tolerations: [{operator: Exists}]
       containers:
@@ -104,6 +129,8 @@ spec:
             - --node-id=$(NODE)
             - --socket=/var/lib/kubelet/plugins_registry/paxfs.csi.sock
             - --ready-file=/tmp/ready
+            - --registered-file=/tmp/registered
+            - --shared-addresses=/addresses
           env:
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: PAXFS_KEY_FILE, value: /secret/key}
@@ -112,13 +139,19 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 1000000000 # never kill it
+          readinessProbe:
+            exec: {command: [test, -e, /tmp/registered]}
+            periodSeconds: 5
+            timeoutSeconds: 10
           resources: {"requests":{"cpu":"100m","memory":"128Mi"}}
           securityContext: {privileged: true}
           volumeMounts:
+            - {name: addresses, mountPath: /addresses, readOnly: true}
             - {name: key, mountPath: /secret, readOnly: true}
             - {name: kubelet, mountPath: /var/lib/kubelet, mountPropagation: Bidirectional}
             - {name: state, mountPath: /run/paxfs-csi}
       volumes:
+        - {name: addresses, configMap: {name: addresses, optional: true}}
         - {name: key, secret: {secretName: mount-key, items: [{key: key, path: key}], defaultMode: 0400}}
         - {name: kubelet, hostPath: {path: /var/lib/kubelet, type: Directory}}
         - {name: state, hostPath: {path: /run/paxfs-csi, type: DirectoryOrCreate}}
@@ -142,7 +175,12 @@ spec:
       containers:
         - name: controller
           image: "@IMAGE@"
-          command: [paxfs-csi, controller, --prefix, /kubernetes]
+          command:
+            - paxfs-csi
+            - controller
+            - --prefix=/kubernetes
+            - --config-map=paxfs/addresses
+            - --shared-addresses=/addresses
           env:
             - {name: PAXFS_KEY_FILE, value: /secret/key}
           resources: {"requests":{"cpu":"10m","memory":"64Mi"}}
@@ -153,8 +191,10 @@ spec:
             readOnlyRootFilesystem: true
             seccompProfile: {type: RuntimeDefault}
           volumeMounts:
+            - {name: addresses, mountPath: /addresses, readOnly: true}
             - {name: key, mountPath: /secret, readOnly: true}
       volumes:
+        - {name: addresses, configMap: {name: addresses, optional: true}}
         - {name: key, secret: {secretName: admin-key, items: [{key: key, path: key}], defaultMode: 0400}}
 ---
 apiVersion: storage.k8s.io/v1

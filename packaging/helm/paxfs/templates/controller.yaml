@@ -6,16 +6,35 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: paxfs-controller}
 rules:
-  - {apiGroups: [""], resources: [persistentvolumes], verbs: [list, create, patch, delete]}
-  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list]}
+  - {apiGroups: [""], resources: [persistentvolumes], verbs: [list, watch, create, patch, delete]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, watch]}
   - {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [patch]}
   - {apiGroups: [""], resources: [events], verbs: [create]}
-  - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [list]}
+  - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {name: paxfs-controller}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: paxfs-controller}
+subjects: [{kind: ServiceAccount, name: controller, namespace: {{ .Values.namespace }}}]
+---
+# The controller notes here where the store's servers are. It stays as long as the keys.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: addresses
+  namespace: {{ .Values.namespace }}
+  annotations: {helm.sh/resource-policy: keep}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: controller, namespace: {{ .Values.namespace }}}
+rules: [{apiGroups: [""], resources: [configmaps], resourceNames: [addresses], verbs: [patch]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: controller, namespace: {{ .Values.namespace }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: controller}
 subjects: [{kind: ServiceAccount, name: controller, namespace: {{ .Values.namespace }}}]
 ---
 apiVersion: apps/v1
@@ -40,7 +59,12 @@ spec:
       containers:
         - name: controller
           image: {{ include "paxfs.image" . }}
-          command: [paxfs-csi, controller, --prefix, /kubernetes]
+          command:
+            - paxfs-csi
+            - controller
+            - --prefix=/kubernetes
+            - --config-map={{ .Values.namespace }}/addresses
+            - --shared-addresses=/addresses
           env:
             {{- include "paxfs.storeEnv" . | nindent 12 }}
           resources: {{ toJson .Values.controller.resources }}
@@ -51,6 +75,8 @@ spec:
             readOnlyRootFilesystem: true
             seccompProfile: {type: RuntimeDefault}
           volumeMounts:
+            - {name: addresses, mountPath: /addresses, readOnly: true}
             - {name: key, mountPath: /secret, readOnly: true}
       volumes:
+        - {name: addresses, configMap: {name: addresses, optional: true}}
         - {name: key, secret: {secretName: admin-key, items: [{key: key, path: key}], defaultMode: 0400}}

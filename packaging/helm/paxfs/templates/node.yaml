@@ -34,6 +34,13 @@ spec:
         - {name: kubelet, hostPath: {path: {{ .Values.kubeletDir }}, type: Directory}}
         - {name: state, hostPath: {path: /run/paxfs-csi, type: DirectoryOrCreate}}
 ---
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata: {name: paxfs-node}
+description: An update runs a second pod on each machine. On a full machine it waits, and evicts nobody.
+value: 1000000000
+preemptionPolicy: Never
+---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {name: node, namespace: {{ .Values.namespace }}}
@@ -52,7 +59,7 @@ spec:
       imagePullSecrets: {{ toJson . }}
       {{- end }}
       nodeSelector: {{ toJson .Values.node.nodeSelector }}
-      priorityClassName: system-node-critical
+      priorityClassName: paxfs-node
       terminationGracePeriodSeconds: 300
       tolerations: [{operator: Exists}]
       containers:
@@ -65,6 +72,8 @@ spec:
             - --node-id=$(NODE)
             - --socket={{ .Values.kubeletDir }}/plugins_registry/paxfs.csi.sock
             - --ready-file=/tmp/ready
+            - --registered-file=/tmp/registered
+            - --shared-addresses=/addresses
           env:
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             {{- include "paxfs.storeEnv" . | nindent 12 }}
@@ -73,13 +82,19 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 1000000000 # never kill it
+          readinessProbe:
+            exec: {command: [test, -e, /tmp/registered]}
+            periodSeconds: 5
+            timeoutSeconds: 10
           resources: {{ toJson .Values.node.resources }}
           securityContext: {privileged: true}
           volumeMounts:
+            - {name: addresses, mountPath: /addresses, readOnly: true}
             - {name: key, mountPath: /secret, readOnly: true}
             - {name: kubelet, mountPath: {{ .Values.kubeletDir }}, mountPropagation: Bidirectional}
             - {name: state, mountPath: /run/paxfs-csi}
       volumes:
+        - {name: addresses, configMap: {name: addresses, optional: true}}
         - {name: key, secret: {secretName: mount-key, items: [{key: key, path: key}], defaultMode: 0400}}
         - {name: kubelet, hostPath: {path: {{ .Values.kubeletDir }}, type: Directory}}
         - {name: state, hostPath: {path: /run/paxfs-csi, type: DirectoryOrCreate}}

@@ -21,6 +21,7 @@ sources | bootstrap "$VERSION_CODENAME" "$tmp/root" --variant=essential --includ
 	--setup-hook="cp -r --parents '$tmp/debs' '$tmp/root'" --customize-hook="rm -r '$tmp/root$tmp'" \
 	--dpkgopt={force-unsafe-io,path-exclude=/usr/share/{doc,info,locale,man}/\*,path-include=\*/copyright} \
 	>"$tmp/log" 2>&1 || { cat "$tmp/log" >&2 && exit 1; }
+install "$here/paxfs-store.sh" "$tmp/root/usr/bin/paxfs-store"
 # The settings of apt are this machine's, and may hold passwords.
 tar -C "$tmp/root" --exclude=./{dev/\*,etc/{apt,hostname,resolv.conf},var/{cache,lib}/apt,var/log/\*} \
 	--numeric-owner -cf "$tmp/layer.tar" .

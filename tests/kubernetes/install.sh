@@ -1,5 +1,5 @@
 #!/bin/bash
-# Makes a closed store and installs the driver. All other files need both.
+# Makes a closed store and installs the manifest. The files up to removal.sh need both.
 # shellcheck source=tests/kubernetes/kube_lib.sh
 . "$(dirname "$0")/kube_lib.sh"
 
@@ -10,10 +10,14 @@ test_store() {
 }
 
 test_driver() {
-	typed 'Install the driver'
+	STEPS=1 typed 'Install'
+	typed 'Make the Secrets'
+	typed 'Install without Helm'
 	await_driver
 	soon prints 'paxfs.csi paxfs.csi' kubectl get csinodes -o 'jsonpath={..drivers[*].name}'
 }
+
+test_the_manifest_is_generated() { packaging/kubernetes/manifest.sh | diff - packaging/kubernetes/paxfs.yaml; }
 
 test_the_image_has_no_settings_of_this_machine() {
 	tar -xOf build/paxfs-csi.tar --wildcards '*.tar' | tar -t >"$T/files"

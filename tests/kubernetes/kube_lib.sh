@@ -30,10 +30,10 @@ fails() { # fails PATTERN COMMAND...
 	if got=$("${@:2}" 2>&1) || ! grep -q -- "$1" <<<"$got"; then die "${*:2}: \"$got\" instead of \"$1\""; fi
 }
 
-# typed HEADING: runs the commands of that section of the manual. `make test-kubernetes` has made the image.
+# typed HEADING [WRAPPER...]: runs the commands of that section of the manual, or only its STEPS, and checks their output.
 typed() {
-	sed -n "/^## $1\$/,/^## /s/^    //p" docs/kubernetes.md | grep -vx 'sudo make image' >"$T/typed"
-	timeout $((3 * WAIT_S)) "${@:2}" bash -exo pipefail "$T/typed" || ! explain
+	perl tests/kubernetes/typed.pl script "$1" <docs/kubernetes.md >"$T/typed"
+	IMAGE=$IMAGE timeout $((4 * WAIT_S)) "${@:2}" bash -eo pipefail "$T/typed" || ! explain
 }
 
 # ---- the store ----
@@ -45,6 +45,33 @@ start_server() {
 }
 kill_server() { kill -KILL "$(<"/run/store$1.pid")" && soon gone "$(<"/run/store$1.pid")"; }
 path_of() { kubectl get pvc "$1" -o 'jsonpath=/kubernetes/{.spec.volumeName}'; }
+
+# The chart's store, through the manual's function.
+use_chart() {
+	eval "$(sed -n 's/^ *\$ \(paxfs() .*\)/\1/p' docs/kubernetes.md)"
+	export -f paxfs
+}
+add_disk() { # add_disk NODE: a local volume of the default class
+	local name=$1-$SRANDOM
+	mkdir "/nodes/$1/$name"
+	kubectl apply -f - <<-END
+		apiVersion: storage.k8s.io/v1
+		kind: StorageClass
+		metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}
+		provisioner: kubernetes.io/no-provisioner
+		volumeBindingMode: WaitForFirstConsumer
+		---
+		apiVersion: v1
+		kind: PersistentVolume
+		metadata: {name: $name, labels: {disk: local}}
+		spec:
+		  storageClassName: local
+		  local: {path: /var/$name}
+		  accessModes: [ReadWriteOnce]
+		  capacity: {storage: 10Gi}
+		  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [$1]}]}]}}
+	END
+}
 
 # ---- nodes and the driver ----
 
@@ -79,7 +106,7 @@ give_revoked_key() {
 }
 repack() { # adds the programs that were built last to the cluster's copy of the image
 	tar -C "$T" -xf build/paxfs-csi.tar
-	tar -C /sbin --transform 's|^|usr/bin/|' -cf "$T/programs" paxfs paxfs-csi
+	tar -C /sbin --transform 's|^|usr/bin/|' -cf "$T/programs" paxfs paxfs-csi paxfs-store
 	/archive.sh $IMAGE [] "$T/$(jq -r '.[0].Layers[0]' "$T/manifest.json")" "$T/programs" >build/paxfs-csi.tar
 }
 reload() {
@@ -151,7 +178,7 @@ delete_pods() { kubectl delete pods --timeout ${WAIT_S}s --now "$@" || ! explain
 clear_all() { # also checks that no mount and no provisioned volume stays
 	delete_pods --all
 	kubectl delete --timeout ${WAIT_S}s pvc --all
-	kubectl delete --timeout ${WAIT_S}s pv --all
+	kubectl delete --timeout ${WAIT_S}s pv -l '!disk'
 	kubectl delete --raw /api/v1/namespaces/default/events >/dev/null
 	soon prints '' mounts_on node1
 	soon prints '' mounts_on node2

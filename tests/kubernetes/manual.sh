@@ -7,7 +7,7 @@ size_in_app() { kubectl exec app -- df -Pk /data | awk 'END { print $2 }'; }
 
 test_each_section_with_commands_has_a_test() {
 	local heading
-	awk 'sub(/^## /, "") { heading = $0 } /^    / { print heading }' docs/kubernetes.md | uniq | while read -r heading; do
+	awk 'sub(/^##+ /, "") { heading = $0 } /^    / { print heading }' docs/kubernetes.md | uniq | while read -r heading; do
 		grep -q "typed '$heading'" tests/kubernetes/*.sh || die "no test types \"$heading\""
 	done
 }

@@ -62,9 +62,10 @@ test_mount_options_apply() {
 }
 
 test_update() {
-	typed 'Update the driver'
+	STEPS=2 typed 'Update'
+	IMAGE=${IMAGE%:*}:2 typed 'Update without Helm'
 	await_driver
-	prints 5 grep -c ':2$' < <(driver get pods -o 'custom-columns=:.spec.containers[0].image')
+	prints 6 grep -c ':2$' < <(driver get pods -o 'custom-columns=:.spec.containers[0].image')
 	undisturbed
 	new_pod_works after-update
 }

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs the tests of this folder on a cluster of two nodes, after `make image`. Needs root.
+# Runs the tests of this folder on a cluster of two to five nodes, after `make image`. Needs root.
 #
 #   run.sh [NAME...]         runs these files (default: all), in the cluster of --up or else in a new one
 #   run.sh --up              starts a cluster that stays until Ctrl-C
@@ -14,6 +14,7 @@ cluster=tests/kubernetes/cluster.sh
 
 share() { # the cluster sees nothing else of this tree
 	install -CD -t "$SHARE/bin" "$BUILD"/paxfs{,-csi}
+	install -C packaging/kubernetes/paxfs-store.sh "$SHARE/bin/paxfs-store"
 	ln -sf paxfs "$SHARE/bin/mount.paxfs"
 	mkdir -p "$SHARE/tree/build"
 	cp -r --remove-destination --parents docs/kubernetes.md {packaging,tests}/kubernetes packaging/helm tests/system/lib/lib.sh "$SHARE/tree"
@@ -58,7 +59,7 @@ if [ "${1:-}" = --up ]; then
 	exit
 fi
 
-[ $# -gt 0 ] || set -- install manual pods restarts outages controller_cases removal
+[ $# -gt 0 ] || set -- install manual pods restarts outages driver_cases controller_cases removal first_start chart
 passed=0
 failed=0
 for name; do

@@ -6,15 +6,19 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/address_list.h"
 #include "base/check.h"
 #include "base/err.h"
 #include "base/logger.h"
+#include "base/mem.h"
 #include "net/net.h"
 
 #define UNIX_PREFIX "unix:"
 #define HOST_SIZE   254u /* a name of 253 bytes, the longest in DNS */
+#define ANSWERS_MAX 64u	 /* addresses of one name */
 
 static int parse_unix(const char *path, struct address *out, struct msg *m)
 {
@@ -99,6 +103,13 @@ int address_parse(const char *text, struct address *out, struct msg *m)
 	return err;
 }
 
+bool address_is_numeric(const char *text)
+{
+	struct address a;
+
+	return address_parse(text, &a, NULL) == 0;
+}
+
 unsigned address_port(const struct address *a)
 {
 	const struct sockaddr_in *in4 = (const struct sockaddr_in *)(const void *)&a->sock;
@@ -177,7 +188,38 @@ static const struct addrinfo *preferred(const struct addrinfo *list)
 	return ai->ai_family == AF_INET ? ai : list;
 }
 
-int net_resolve(const char *address, char out[256], struct msg *m)
+/* A node that is named "localhost" listens on 127.0.0.1, and anybody may have its port on [::1]. */
+static bool is_local_v6(const struct addrinfo *ai)
+{
+	const struct sockaddr_in6 *in6 = (const struct sockaddr_in6 *)(const void *)ai->ai_addr;
+
+	return ai->ai_family == AF_INET6 &&
+	       (IN6_IS_ADDR_LOOPBACK(&in6->sin6_addr) || IN6_IS_ADDR_LINKLOCAL(&in6->sin6_addr));
+}
+
+static int compare_texts(const void *a, const void *b)
+{
+	return strcmp(a, b);
+}
+
+/* Sorted, which puts IPv4 first: name servers rotate their answers, and the list is a cache's key. */
+static char *list_answers(const struct addrinfo *list)
+{
+	char texts[ANSWERS_MAX][ADDRESS_SIZE_MAX], *all = mem_must_strdup("");
+	size_t count = 0;
+
+	for (const struct addrinfo *ai = list; ai && count < ANSWERS_MAX; ai = ai->ai_next)
+		if (!is_local_v6(ai) || ai == preferred(list))
+			address_format(ai->ai_addr, texts[count++]);
+	CHECK(count > 0);
+	qsort(texts, count, sizeof(texts[0]), compare_texts);
+	for (size_t i = 0; i < count; i++)
+		address_list_add(&all, texts[i]);
+	return all;
+}
+
+/* Sets *@all only for a name, and unless @all is NULL. */
+static int resolve(const char *address, char out[256], char **all, struct msg *m)
 {
 	struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
 	struct addrinfo *list = NULL;
@@ -204,8 +246,25 @@ int net_resolve(const char *address, char out[256], struct msg *m)
 		return msg_set(m, ERR_NOT_FOUND, "%.200s: %s", address, gai_strerror(status));
 	CHECK(list != NULL);
 	address_format(preferred(list)->ai_addr, out);
+	if (all)
+		*all = list_answers(list);
 	freeaddrinfo(list);
 	return 0;
+}
+
+int net_resolve(const char *address, char out[256], struct msg *m)
+{
+	return resolve(address, out, NULL, m);
+}
+
+int address_resolve_all(const char *address, char **out, struct msg *m)
+{
+	char one[ADDRESS_SIZE_MAX], *all = NULL;
+	int err = resolve(address, one, &all, m);
+
+	if (!err)
+		*out = all ? all : mem_must_strdup(one);
+	return err;
 }
 
 void net_warn_of_loopback(const char *option, const char *address, const char *numeric)

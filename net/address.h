@@ -21,6 +21,10 @@ struct address {
 /* 0 or ERR_INVAL with a message (@m may be NULL). */
 int address_parse(const char *text, struct address *out, struct msg *m);
 
+bool address_is_numeric(const char *text); /* address_parse() takes it */
+/* As net_resolve(), but *@out is a list of all addresses of the name, which the caller frees. */
+int address_resolve_all(const char *address, char **out, struct msg *m);
+
 unsigned address_port(const struct address *a); /* 0 for Unix sockets */
 struct address address_unmapped(const struct address *a); /* [::ffff:a.b.c.d] as a.b.c.d; else @a */
 bool address_is_loopback(const struct address *a);	  /* mapped, too */

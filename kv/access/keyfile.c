@@ -107,11 +107,22 @@ size_t kv_keyfile_format(const struct kv_keyfile *k, char out[KV_KEYFILE_SIZE])
 
 /* ---- reading ---- */
 
-/* Editors and mail add only bytes that are no visible ASCII, so the reader skips those. */
+static void skip_comment(struct slice *text)
+{
+	if (text->len == 0 || *text->p != '#')
+		return;
+	while (text->len > 0 && *text->p != '\n' && *text->p != '\r')
+		*text = slice_of(text->p + 1, text->len - 1);
+}
+
+/* Editors and mail add only bytes that are no visible ASCII, so the reader skips those. A comment
+ * begins only after such a gap, because the path of a socket may have a '#'. */
 static void skip_gap(struct slice *text)
 {
-	while (text->len > 0 && (*text->p <= ' ' || *text->p > '~'))
+	while (text->len > 0 && (*text->p <= ' ' || *text->p > '~')) {
 		*text = slice_of(text->p + 1, text->len - 1);
+		skip_comment(text);
+	}
 }
 
 static size_t get_visible(struct slice *text, char *out, size_t count)
@@ -206,8 +217,10 @@ static bool take_field(struct kv_keyfile *k, struct slice *text)
 int kv_keyfile_parse(struct slice text, struct kv_keyfile *out)
 {
 	struct kv_keyfile k = {0};
-	bool ok = skip(&text, HEAD);
+	bool ok;
 
+	skip_comment(&text);
+	ok = skip(&text, HEAD);
 	for (skip_gap(&text); ok && text.len > 0; skip_gap(&text))
 		ok = take_field(&k, &text);
 	if (ok && k.cluster_secret) {

@@ -87,6 +87,9 @@ struct kv_node_config {
 	 * returns only if it cannot. Called on any thread, when the engine must be reopened. */
 	void (*restart)(void *ctx);
 	void *ctx;
+	/* May be NULL. Called while the node searches for others; it must not block. Returns NULL, or
+	 * a list that replaces `join`, and which the node frees. */
+	char *(*look_up)(void);
 
 	struct kv_file_hook *files; /* borrowed; NULL: the node refuses file calls */
 	struct kv_observe_hook *observe; /* these three: borrowed; may be NULL */

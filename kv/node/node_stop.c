@@ -115,8 +115,8 @@ static void on_timer(struct env_timer *t)
 	struct kv_node *n = container_of(t, struct kv_node, stop_timer);
 	bool late = env_mono_ns(n->env) >= n->stop_deadline_ns;
 
-	if (n->transfer.fetch_count > 0 || n->membership.joining || kv__chores_run(n) ||
-	    n->repair.rounds > 0)
+	if (n->transfer.fetch_count > 0 || n->membership.joining || n->membership.searching ||
+	    kv__chores_run(n) || n->repair.rounds > 0)
 		return; /* their end looks again */
 	if (late || !leads_any(n))
 		finish(n);

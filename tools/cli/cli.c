@@ -6,11 +6,11 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/address_list.h"
 #include "base/err.h"
 #include "base/log_priority.h"
 #include "base/mem.h"
 #include "net/address.h"
-#include "net/net.h"
 #include "tools/cli/cli.h"
 #include "tools/ask/interrupt.h"
 #include "tools/output/screen.h"
@@ -105,25 +105,25 @@ bool cli_parse_u64(const char *s, uint64_t min, uint64_t max, uint64_t *out)
 
 int cli_resolve(const char *list, char **out, struct msg *m)
 {
-	char numeric[ADDRESS_SIZE_MAX], *found = NULL;
+	char one[ADDRESS_SIZE_MAX], *found = mem_must_strdup("");
 	const char *rest = list;
 	struct slice item;
 	int err = 0;
 
 	while (err != ERR_INVAL && parse_list_next(&rest, &item)) {
-		char *longer, *address = mem_must_printf("%.*s", (int)item.len, (const char *)item.p);
+		char *all, *address = mem_must_printf("%.*s", (int)item.len, (const char *)item.p);
 
-		err = net_resolve(address, numeric, m);
+		err = address_resolve_all(address, &all, m);
 		mem_free(address);
 		if (err == ERR_NOT_FOUND)
 			cli_error(0, "%s; going on without this address", m->text);
 		if (err)
 			continue;
-		longer = found ? mem_must_printf("%s,%s", found, numeric) : mem_must_strdup(numeric);
-		mem_free(found);
-		found = longer;
+		for (const char *more = all; address_list_next(&more, one);)
+			address_list_add(&found, one);
+		mem_free(all);
 	}
-	if (found && err != ERR_INVAL) {
+	if (found[0] && err != ERR_INVAL) {
 		*out = found;
 		return 0;
 	}

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "tools/cli/address_book.h"
 #include "tools/cli/cli.h"
+#include "tools/cli/host_names.h"
 #include "tools/cli/mounted.h"
 #include "tools/cli/own_node.h"
 #include "tools/cli/snapshot_use.h"
@@ -128,7 +129,10 @@ int cli_store_error(struct cli_session *s, const char *what, int err)
 
 struct kv_client_config cli_client_config(const struct cli_session *s)
 {
+	bool is_own = host_names_are_for(s->endpoints); /* a mirror's source is a second store */
+
 	return (struct kv_client_config){.endpoints = s->endpoints,
+					 .look_up = is_own ? host_names_look_up : NULL,
 					 .memory = s->memory,
 					 .transport = s->transport,
 					 .env = loop_env(s->loop),
@@ -239,7 +243,7 @@ static char *find_endpoints(struct cli_session *s, const char **origin)
 		return address_list_with_ports(s->options->endpoints ? s->options->endpoints : env);
 	}
 	if (s->keyring->file.endpoints[0])
-		return mem_must_strdup(s->keyring->file.endpoints);
+		return address_list_with_ports(s->keyring->file.endpoints);
 	/* A local store that the user cannot read must not send the command to another store. */
 	s->local = access(CLI_LOCAL_DATA, F_OK) == 0;
 	if (s->local)
@@ -273,6 +277,7 @@ static int find_store(struct cli_session *s)
 	mem_free(typed);
 	if (err)
 		return cli_error(cli_exit_code(err), "%s", m.text);
+	(void)host_names_init(s->keyring->endpoints, s->endpoints);
 	if (s->options->has_runner)
 		keyring_trust_user(s->keyring, s->options->runner);
 	if (s->local && local_store_load(&store, CLI_LOCAL_DATA, NULL) == 0) {

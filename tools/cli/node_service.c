@@ -34,7 +34,7 @@ static bool word_behind(const char *text, const char *prefix, char *out, size_t 
 	if (!at)
 		return false;
 	at += strlen(prefix);
-	return snprintf(out, size, "%.*s", (int)strcspn(at, " \n"), at) > 0;
+	return snprintf(out, size, "%.*s", (int)strcspn(at, " \r\n"), at) > 0;
 }
 
 static bool load(unsigned number, struct node_service *n)
@@ -113,12 +113,17 @@ int node_service_choose(const char *command, const char *data, struct node_servi
 bool node_service_has_setting(const struct node_service *n, const char *text)
 {
 	char *settings = settings_file_read(SERVICE_SETTINGS, n->settings);
-	const char *at = settings;
 	bool has = false;
 
-	while (!has && (at = strstr(at, text)) != NULL) {
-		at += strlen(text);
-		has = strchr(" :\"'\n", *at) != NULL;
+	for (char *rest = settings; rest;) {
+		const char *at = strsep(&rest, "\r\n");
+
+		if (strchr("#;", at[strspn(at, " \t")])) /* a comment, or a blank line */
+			continue;
+		while (!has && (at = strstr(at, text)) != NULL) {
+			at += strlen(text);
+			has = strchr(" :\"'", *at) != NULL;
+		}
 	}
 	mem_free(settings);
 	return has;
@@ -212,7 +217,7 @@ int node_service_check_reachable(const char *address, const char *peers)
 	char peer[ADDRESS_SIZE_MAX];
 
 	while (address_is_local(address) && address_list_next(&peers, peer))
-		if (!address_is_local(peer))
+		if (address_is_numeric(peer) && !address_is_local(peer))
 			return cli_error(CLI_FAILED,
 					 "%.*s is a loopback address, and the store at %s is on "
 					 "the network: give one of `hostname -I`",

@@ -4,10 +4,13 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
+#include <strings.h>
 #include <unistd.h>
 
+#include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "net/address.h"
 #include "tools/output/table.h"
 
 json_t *passes_key_json(const struct net_public *k)
@@ -86,23 +89,47 @@ void passes_tell_closed(const struct cli_session *s, const struct enrolment *e,
 
 /* ---- secrets ---- */
 
-void passes_endpoints(const struct kv_roster *r, char out[KV_ENDPOINTS_SIZE])
+/* A token holds only visible ASCII, and "localhost" means another machine to its reader. */
+static bool is_portable_name(const char *name)
 {
-	char *all = admin_addresses(r, 0);
-	size_t len = strnlen(all, KV_ENDPOINTS_SIZE - 1);
+	for (const char *c = name; *c; c++)
+		if (*c <= ' ' || *c > '~')
+			return false;
+	return !address_is_numeric(name) && strncasecmp(name, "localhost", strlen("localhost")) != 0;
+}
+
+/* The names leave at least half of the space to the numbers. The caller's. */
+static char *host_names_in(const char *typed)
+{
+	char name[ADDRESS_SIZE_MAX], *names = mem_must_strdup("");
+
+	while (address_list_next(&typed, name))
+		if (is_portable_name(name) && strlen(names) + strlen(name) < KV_ENDPOINTS_SIZE / 2)
+			address_list_add(&names, name);
+	return names;
+}
+
+/* The numbers come first: `paxfs join` finds its interface by the first address, without a lookup. */
+void passes_endpoints(const struct cli_session *s, const struct kv_roster *r,
+		      char out[KV_ENDPOINTS_SIZE])
+{
+	char *all = admin_addresses(r, 0), *names = host_names_in(s->keyring->endpoints);
+	size_t len = strnlen(all, KV_ENDPOINTS_SIZE - 2 - strlen(names));
 
 	while (len > 0 && all[len] && all[len] != ',')
 		len--;
-	snprintf(out, KV_ENDPOINTS_SIZE, "%.*s", (int)len, all);
+	snprintf(out, KV_ENDPOINTS_SIZE, "%.*s%s%s", (int)len, all, names[0] ? "," : "", names);
+	mem_free(names);
 	mem_free(all);
 }
 
-void passes_token(const struct kv_roster *r, struct net_secret *secret, char out[KV_TOKEN_SIZE])
+void passes_token(const struct cli_session *s, const struct kv_roster *r, struct net_secret *secret,
+		  char out[KV_TOKEN_SIZE])
 {
 	struct net_secret none = {{0}};
 	struct kv_token t = {.cluster = r->access.cluster, .secret = secret ? secret : &none};
 
-	passes_endpoints(r, t.endpoints);
+	passes_endpoints(s, r, t.endpoints);
 	kv_token_format(&t, out);
 }
 

@@ -21,8 +21,11 @@ void passes_tell_closed(const struct cli_session *s, const struct enrolment *e,
 			const struct admin_outcome *o, json_t *result);
 
 /* Without @secret, the token only pins: its secret is zeros. The caller wipes @out. */
-void passes_token(const struct kv_roster *r, struct net_secret *secret, char out[KV_TOKEN_SIZE]);
-void passes_endpoints(const struct kv_roster *r, char out[KV_ENDPOINTS_SIZE]); /* as many as fit */
+void passes_token(const struct cli_session *s, const struct kv_roster *r, struct net_secret *secret,
+		  char out[KV_TOKEN_SIZE]);
+/* As many addresses of nodes as fit, then the host names by which @s has reached the store. */
+void passes_endpoints(const struct cli_session *s, const struct kv_roster *r,
+		      char out[KV_ENDPOINTS_SIZE]);
 int passes_write_secret(const char *path, char *text); /* a new file, mode 0600; wipes @text */
 
 /* Reads lines until they make a token; at a terminal, an empty line gives up. The errors of

@@ -95,6 +95,9 @@ static int check_key_file(const struct keyring *k, int fd, struct msg *m)
 
 	if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode))
 		return msg_set(m, ERR_INVAL, "%s is no key file", k->key_path);
+	/* Root may share a key with a group, as Kubernetes does with a Secret. */
+	if (k->named && st.st_uid == 0 && !(st.st_mode & 037))
+		return 0;
 	if (st.st_mode & 077)
 		return msg_set(m, ERR_PERM, "others may use the key file: run `chmod 600 %s`",
 			       k->key_path);
@@ -115,6 +118,8 @@ static int read_key(struct keyring *k, struct msg *m)
 	err = check_key_file(k, fd, m);
 	len = err ? 0 : read(fd, text, sizeof(text));
 	close(fd);
+	if (len == (ssize_t)sizeof(text)) /* a long comment must not cut the cluster's key off */
+		err = msg_set(m, ERR_CORRUPT, "%s is too long, or no key file", k->key_path);
 	if (!err && (len <= 0 || kv_keyfile_parse(slice_of(text, (size_t)len), &file) != 0 || !file.key))
 		err = msg_set(m, ERR_CORRUPT, "%s is damaged, or no key file", k->key_path);
 	explicit_bzero(text, sizeof(text));

@@ -59,7 +59,7 @@ static int invite(struct steering *s, const struct local_store *store, uint32_t 
 
 	snprintf(pass.name, sizeof(pass.name), "node%u-%u", id,
 		 (uint32_t)s->census->roster.version);
-	passes_token(&s->census->roster, secret, token);
+	passes_token(s->session, &s->census->roster, secret, token);
 	net_secret_free(secret);
 	(void)unlink(path);
 	rc = passes_write_secret(path, token);

@@ -9,9 +9,12 @@
  * - Any other node registers when the roster has another address or label of it, and when the
  * steward has not polled it for a while. It also looks for nodes that have moved to the addresses
  * of --join.
- * - An enrolled node that is refused has missed the close, and fetches the roster with its key. */
+ * - An enrolled node that is refused has missed the close, and fetches the roster with its key.
+ *
+ * If --join has host names, a second fiber searches their addresses while a peer is missing. */
 #include <stdio.h>
 
+#include "base/address_list.h"
 #include "base/cover.h"
 #include "base/err.h"
 #include "base/failpoint.h"
@@ -27,6 +30,7 @@
 #define UNPOLLED_NS    (5 * NS_PER_S)
 #define BACKOFF_NS_MIN (100 * NS_PER_MS)
 #define BACKOFF_NS_MAX (2 * NS_PER_S)
+#define SEARCH_NS      (1 * NS_PER_S)
 #define QUIET_REFUSALS 3u /* `create` closes the nodes one after the other */
 
 struct join {
@@ -113,13 +117,26 @@ static struct kv_steer_route route_over(struct join *j, const char *endpoints)
 	return (struct kv_steer_route){&j->transport, env, endpoints, env_mono_ns(env) + span_ns};
 }
 
+/* The present addresses of --join; the caller's. A name for all servers includes this one. */
+static char *join_list(const struct kv_node *n)
+{
+	char address[ADDRESS_SIZE_MAX], *found = n->cfg.look_up ? n->cfg.look_up() : NULL;
+	char *list = mem_must_strdup(!found && n->cfg.join ? n->cfg.join : "");
+
+	for (const char *rest = found; found && address_list_next(&rest, address);)
+		if (strcmp(address, n->address) != 0)
+			address_list_add(&list, address);
+	mem_free(found);
+	return list;
+}
+
 typedef void answer_fn(struct join *j, const char *address, struct slice body);
 
-/* Calls each address of --join. */
-static void ask_each(struct join *j, uint8_t type, answer_fn *fn)
+/* Calls each of these addresses. */
+static void ask_each(struct join *j, const char *list, uint8_t type, answer_fn *fn)
 {
 	struct kv_node *n = j->node;
-	char *copy = mem_must_strdup(n->cfg.join ? n->cfg.join : ""), *save = NULL;
+	char *copy = mem_must_strdup(list), *save = NULL;
 	struct buf reply = BUF_INIT;
 	struct kv_envelope e;
 
@@ -202,13 +219,13 @@ static void see_door(struct join *j, const char *address, struct slice bytes)
 }
 
 /* The steward sees only the address that a node names, and not where it listens. */
-static int check_door(struct join *j, struct msg *m)
+static int check_door(struct join *j, const char *list, struct msg *m)
 {
 	const struct kv_node *n = j->node;
 
 	j->is_local = false;
 	if (!n->has_layout && !n->gate.on_loopback && !n->cfg.no_keys)
-		ask_each(j, KV_WHO, see_door);
+		ask_each(j, list, KV_WHO, see_door);
 	return j->is_local ? kv__not_on_loopback(m) : 0;
 }
 
@@ -272,10 +289,10 @@ static struct kv_steer join_request(const struct kv_node *n)
 }
 
 /* A claim binds the token to this directory's key, and a refused node may need another directory. */
-static void show_token(struct join *j)
+static void show_token(struct join *j, const char *list)
 {
 	struct kv_node *n = j->node;
-	struct kv_steer_route route = route_over(j, n->cfg.join ? n->cfg.join : "");
+	struct kv_steer_route route = route_over(j, list);
 	struct net_secret *token = net_secret_of(n->gate.token.secret->bytes), *secret = NULL;
 	struct net_secret *former = NULL;
 	struct kv_claim claim = {.as_node = 1};
@@ -338,24 +355,23 @@ static int enter(struct kv_node *n, const struct kv_papers *papers, struct msg *
 }
 
 /* The node itself knows the way if it has any peer. The others are for one that has been away. */
-static char *endpoints_of(const struct kv_node *n)
+static char *endpoints_of(const struct kv_node *n, const char *list)
 {
 	const struct kv_layout *l = &n->layout;
 	uint64_t other;
 
 	if (!n->has_layout)
-		return mem_must_strdup(n->cfg.join);
+		return mem_must_strdup(list);
 	other = env_random(n->env) % l->node_count;
 	if (l->nodes[other].id == n->cfg.id)
 		other = (other + 1) % l->node_count;
-	return mem_must_printf("%s,%s,%s", n->address, l->nodes[other].address,
-			       n->cfg.join ? n->cfg.join : "");
+	return mem_must_printf("%s,%s,%s", n->address, l->nodes[other].address, list);
 }
 
-static void register_self(struct join *j)
+static void register_self(struct join *j, const char *list)
 {
 	struct kv_node *n = j->node;
-	char *endpoints = endpoints_of(n);
+	char *endpoints = endpoints_of(n, list);
 	struct kv_steer_route route;
 	struct kv_steer q = join_request(n);
 	struct buf answer = BUF_INIT;
@@ -363,7 +379,7 @@ static void register_self(struct join *j)
 	struct msg m = {"its answer is malformed"};
 	int err;
 
-	err = check_door(j, &m);
+	err = check_door(j, list, &m);
 	route = route_over(j, endpoints);
 	if (!err && (err = kv_steer_call(&route, &q, &answer, &m)) == ERR_ACCESS)
 		explain_door(n, &m);
@@ -390,7 +406,7 @@ static bool has_work(const struct kv_node *n)
 	const struct kv_roster_node *self = kv_roster_node(&n->roster, n->cfg.id);
 
 	if (n->stopping || !self)
-		return !n->stopping && n->cfg.join && n->cfg.join[0];
+		return !n->stopping && (n->cfg.look_up || (n->cfg.join && n->cfg.join[0]));
 	if (n->gate.token.secret)
 		return true;
 	if (n->roster.level == 1 || n->fenced || self->state == KV_NODE_GONE)
@@ -403,23 +419,23 @@ static bool has_work(const struct kv_node *n)
 	       env_mono_ns(n->env) - n->membership.polled_ns > UNPOLLED_NS;
 }
 
-static void work(struct join *j)
+static void work(struct join *j, const char *list)
 {
 	struct kv_node *n = j->node;
 	struct msg m;
 
 	if (n->gate.token.secret)
-		show_token(j);
+		show_token(j, list);
 	if (n->gate.token.secret)
 		return;
 	j->refuser[0] = '\0';
 	if (n->has_layout)
-		ask_each(j, KV_REPORT, meet);
+		ask_each(j, list, KV_REPORT, meet);
 	else if (n->cfg.id)
-		ask_each(j, KV_MAP, complete_init);
+		ask_each(j, list, KV_MAP, complete_init);
 	n->membership.has_met = true;
 	if (has_work(n) && (n->has_layout || !n->cfg.id || j->is_stranger))
-		register_self(j);
+		register_self(j, list);
 	if (j->refuser[0] && learn_of_close(n, j->refuser))
 		return;
 	j->refusals = j->refuser[0] ? j->refusals + 1 : 0;
@@ -437,7 +453,13 @@ static void join_main(void *arg)
 
 	n->membership.join_fiber = fiber_self();
 	while (has_work(n)) {
-		work(&j);
+		char *list = join_list(n);
+
+		if (list[0] || n->has_layout)
+			work(&j, list);
+		else
+			complain(&j, &(struct msg){"no name of --join leads to another node yet"});
+		mem_free(list);
 		if (!has_work(n) || fiber_sleep(backoff) != 0)
 			break;
 		backoff = backoff * 2 < BACKOFF_NS_MAX ? backoff * 2 : BACKOFF_NS_MAX;
@@ -445,6 +467,54 @@ static void join_main(void *arg)
 	net_peer_free(j.peer);
 	n->membership.join_fiber = NULL;
 	n->membership.joining = false;
+	kv__stop_check(n);
+}
+
+/* ---- the search: a registration may wait long at silent addresses, so it has its own fiber ---- */
+
+static bool misses_peer(const struct kv_node *n)
+{
+	if (!n->cfg.look_up || n->stopping || n->fenced || n->roster.level <= 1)
+		return false;
+	for (uint32_t i = 0; i < n->peers.count; i++) {
+		const struct kv_roster_node *listed = kv_roster_node(&n->roster, n->peers.list[i]->id);
+
+		if (listed && listed->state != KV_NODE_GONE && !is_found(n->peers.list[i]))
+			return true;
+	}
+	return false;
+}
+
+static bool has_found_peer_at(const struct kv_node *n, const char *address)
+{
+	for (uint32_t i = 0; i < n->peers.count; i++) {
+		const struct node_peer *p = n->peers.list[i];
+
+		if (p->net && strcmp(net_peer_address(p->net), address) == 0 && is_found(p))
+			return true;
+	}
+	return false;
+}
+
+static void search_main(void *arg)
+{
+	struct kv_node *n = arg;
+	struct join j = {.transport.call = call, .node = n};
+
+	n->membership.search_fiber = fiber_self();
+	while (misses_peer(n)) {
+		char address[ADDRESS_SIZE_MAX], *list = join_list(n);
+
+		for (const char *rest = list; address_list_next(&rest, address);)
+			if (!has_found_peer_at(n, address))
+				ask_each(&j, address, KV_REPORT, meet);
+		mem_free(list);
+		if (n->stopping || fiber_sleep(SEARCH_NS) != 0)
+			break;
+	}
+	net_peer_free(j.peer);
+	n->membership.search_fiber = NULL;
+	n->membership.searching = false;
 	kv__stop_check(n);
 }
 
@@ -459,10 +529,14 @@ void kv__join_start(struct kv_node *n)
 	}
 	if (!n->membership.joining && has_work(n))
 		n->membership.joining = fiber_start(loop_fibers(n->loop), join_main, n) == 0;
+	if (!n->membership.searching && misses_peer(n))
+		n->membership.searching = fiber_start(loop_fibers(n->loop), search_main, n) == 0;
 }
 
 void kv__join_cancel(struct kv_node *n)
 {
 	if (n->membership.join_fiber)
 		fiber_interrupt(n->membership.join_fiber);
+	if (n->membership.search_fiber)
+		fiber_interrupt(n->membership.search_fiber);
 }

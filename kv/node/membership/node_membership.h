@@ -31,8 +31,8 @@ struct node_membership {
 	struct engine_stats engine_stats; /* at measured_ns */
 
 	/* node_join.c */
-	bool joining, has_met, told_gone;
-	struct fiber *join_fiber;
+	bool joining, searching, has_met, told_gone;
+	struct fiber *join_fiber, *search_fiber;
 };
 
 struct group_membership {

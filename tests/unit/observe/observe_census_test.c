@@ -1,4 +1,5 @@
 /* Which members count as copies, so that `paxfs status` allows the next node to stop. */
+#include "observe/health/census_ready.h"
 #include "observe/health/health_internal.h"
 #include "tests/lib/check.h"
 
@@ -17,7 +18,7 @@ static void setup(void) /* node 1 leads, and all have slot 100 */
 	for (uint32_t id = 1; id <= 3; id++) {
 		replicas[id] = (struct kv_group_report){KV_HOLDS_STATE, .epoch = 2, .commit = 100,
 							.members = g.members, .serving = id == 1};
-		reports[id] = (struct kv_report){KV_LEVEL, .uptime_ns = 60 * NS_PER_S,
+		reports[id] = (struct kv_report){KV_LEVEL, .node = id, .uptime_ns = 60 * NS_PER_S,
 						 .groups = &replicas[id], .group_count = 1};
 		c.survey.of[id] = &reports[id];
 	}
@@ -62,6 +63,46 @@ static void a_member_must_answer_its_leader(void)
 	replicas[1].silent_ns[2] = NS_PER_S;
 	reports[3].uptime_ns = NS_PER_S / 2;
 	CHECK_TRUE(census_lacks_contact(&c, &m));
+}
+
+static const char *why_unready(uint32_t node)
+{
+	m.text[0] = '\0';
+	return census_is_ready(&c, node, &m) ? "ready" : m.text;
+}
+
+static void a_node_is_ready_once_it_has_caught_up(void)
+{
+	c.survey.of[2] = NULL;
+	CHECK_FALSE(census_is_ready(&c, 2, &m));
+	replicas[1].applied = HEALTH_LAG_SLOTS;
+	CHECK_STR_EQ(why_unready(3), "ready");
+	replicas[1].silent_ns[2] = NS_PER_S;
+	reports[3].uptime_ns = NS_PER_S / 2;
+	CHECK_CONTAINS(why_unready(3), "no contact");
+	replicas[1].applied++;
+	CHECK_CONTAINS(why_unready(3), "catching up");
+	replicas[1].applied = 0;
+	log_starts(1, 102);
+	CHECK_CONTAINS(why_unready(3), "catching up");
+	replicas[1].serving = false;
+	CHECK_CONTAINS(why_unready(3), "waits for a leader");
+}
+
+static void a_successor_is_ready_once_the_lost_copies_are_back(void)
+{
+	struct kv_roster_node listed[4] = {{.id = 1}, {.id = 2}, {.id = 3}, {.id = 4}};
+	struct kv_roster_group single = {.epoch = 2, .members = {1, {1}}};
+
+	c.roster.nodes = listed;
+	c.roster.node_count = 4;
+	c.survey.of[4] = &(struct kv_report){KV_LEVEL, .node = 4};
+	CHECK_STR_EQ(why_unready(4), "ready");
+	c.survey.of[3] = NULL;
+	CHECK_CONTAINS(why_unready(4), "missing copy");
+	CHECK_STR_EQ(why_unready(2), "ready");
+	c.roster.groups = &single;
+	CHECK_CONTAINS(why_unready(4), "missing copy");
 }
 
 static const char *backlog_text(uint32_t node)
@@ -152,6 +193,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, NULL, a_member_behind_the_log_is_no_copy),
 	CHECK_TEST_WITH(setup, NULL, the_log_of_the_next_leader_counts_too),
 	CHECK_TEST_WITH(setup, NULL, a_member_must_answer_its_leader),
+	CHECK_TEST_WITH(setup, NULL, a_node_is_ready_once_it_has_caught_up),
+	CHECK_TEST_WITH(setup, NULL, a_successor_is_ready_once_the_lost_copies_are_back),
 	CHECK_TEST_WITH(setup, NULL, the_backlog_includes_groups_that_wait),
 	CHECK_TEST_WITH(setup, NULL, groups_need_a_majority_that_works),
 	CHECK_TEST_WITH(setup, NULL, health_notes_tokens_after_a_day),

@@ -171,7 +171,7 @@ static int grant_key_file(struct access_args *a, struct kv_access_request *q)
 	int rc;
 
 	admin_add_pass(&q->with, &a->pass)->key = net_secret_public(file.key);
-	passes_endpoints(&a->census->roster, file.endpoints);
+	passes_endpoints(a->session, &a->census->roster, file.endpoints);
 	kv_keyfile_format(&file, text);
 	kv_keyfile_release(&file);
 	if (passes_write_secret(a->make_key, text) != CLI_OK)
@@ -199,7 +199,7 @@ static int grant_token(struct access_args *a, struct kv_access_request *q)
 	if (rc == CLI_OK)
 		rc = change(a, q);
 	if (rc == CLI_OK) {
-		passes_token(&a->census->roster, secret, text);
+		passes_token(a->session, &a->census->roster, secret, text);
 		access_say(a, "%s\n", text);
 		json_put_text(a->result, "token", text);
 		explicit_bzero(text, sizeof(text));

@@ -100,7 +100,7 @@ static int use(struct cli_session *s, void *ctx)
 	if (census_take(&way, &c, NULL) == 0) {
 		passes_confirm(s, &c->roster, u->args->result);
 		if (u->args->token_file) {
-			passes_endpoints(&c->roster, u->args->members);
+			passes_endpoints(s, &c->roster, u->args->members);
 			keyring_tell_files(s->keyring);
 		}
 		census_free(c);

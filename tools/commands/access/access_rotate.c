@@ -275,7 +275,7 @@ static void tell_result(const struct rotating *x)
 
 	now.access.cluster = x->run.request.cluster;
 	net_public_format(&now.access.cluster, key);
-	passes_token(&now, NULL, pin);
+	passes_token(a->session, &now, NULL, pin);
 	json_put_text(a->result, "cluster_key", key);
 	json_put_text(a->result, "pin", pin);
 	json_object_set_new(a->result, "finished", json_boolean(a->finish));

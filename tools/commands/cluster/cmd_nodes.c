@@ -2,8 +2,10 @@
 #include <stdio.h>
 
 #include "kv/roster/plan/plan.h"
+#include "observe/health/census_ready.h"
 #include "observe/health/health.h"
 #include "tools/commands/commands.h"
+#include "tools/commands/deploy/node_data.h"
 #include "tools/output/status_text.h"
 #include "tools/cli/steering.h"
 #include "tools/output/table.h"
@@ -11,7 +13,8 @@
 static const char help[] =
 	"usage: paxfs nodes [-o json]\n"
 	"       paxfs nodes drain|replace ID [--wait]\n"
-	"       paxfs nodes resume|forget ID\n\n"
+	"       paxfs nodes resume|forget ID\n"
+	"       paxfs nodes ready ID | --data DIR\n\n"
 	"Lists the nodes: state, address, version, replicas, the groups that each leads,\n"
 	"stored data (an estimate), used and free disk space, calls a second, how full\n"
 	"the disk is, and how much new data the node can take. Exit status 1 if a group\n"
@@ -20,7 +23,9 @@ static const char help[] =
 	"  replace  gives a dead node up now: other nodes get copies of its groups.\n"
 	"           Exit status 1 if some fit nowhere; the others still move\n"
 	"  resume   ends a drain or a replacement; the node gets its share again\n"
-	"  forget   removes a node that holds nothing from the list, for good\n\n";
+	"  forget   removes a node that holds nothing from the list, for good\n"
+	"  ready    exit status 0 if the node has caught up, so that the next one may\n"
+	"           restart; meant as the readiness probe of a container\n\n";
 
 /* ---- the list ---- */
 
@@ -112,6 +117,44 @@ static int list(struct steering *s)
 	return steering_end_list(s, "nodes", nodes);
 }
 
+/* ---- readiness ---- */
+
+static int tell_readiness(struct steering *s)
+{
+	uint32_t id = s->request.node;
+	struct msg why = {""};
+	bool ready = census_is_ready(s->census, id, &why);
+	int rc = steering_tell(s, json_pack("{s:i, s:b}", "id", (int)id, "ready", ready),
+			       "node %u is %s%s", id, ready ? "ready" : "not ready: ", why.text);
+
+	return ready ? rc : CLI_FAILED;
+}
+
+/* With @dir, it needs neither a name server nor a key of the caller. */
+static int check_readiness(struct steering *s, const char *dir, int count, char **word)
+{
+	struct node_data data = {0};
+	struct msg m = {""};
+	uint32_t ids = 0;
+	int rc;
+
+	if (s->waits || count != (dir ? 1 : 2) ||
+	    (!dir && !steering_parse_ids(word[1], 1, &s->request.node, &ids)))
+		return cli_usage("nodes", "`ready` takes only the id of one node, or --data");
+	s->run = tell_readiness;
+	if (!dir)
+		return steering_run(s);
+	if (node_data_read(dir, &data, &m) != 0)
+		return cli_error(CLI_FAILED, "found no member of a store: %s", m.text);
+	s->request.node = data.id;
+	s->options.key_file = data.key_file;
+	if (!s->options.endpoints)
+		s->options.endpoints = data.address;
+	rc = steering_run(s);
+	node_data_release(&data);
+	return rc;
+}
+
 /* ---- changes ---- */
 
 static bool lacks_space(const struct steering *s, struct msg *why)
@@ -176,12 +219,20 @@ static int words(struct steering *s, int count, char **word)
 int cmd_nodes(int argc, char **argv)
 {
 	struct steering s = {.options.as_node_if_keyless = true};
+	const char *dir = NULL;
 	const struct cli_option options[] = {
-		{"-w, --wait", "show progress until the node holds nothing", .set = &s.waits}, {0}};
+		{"-w, --wait", "show progress until the node holds nothing", .set = &s.waits},
+		{"-d, --data DIR", "with `ready`: take id, address and key from DIR", .text = &dir,
+		 .offers = "@dirs"},
+		{0}};
 	struct cli_line l = {help, options, .client = &s.options, .words_max = INT_MAX,
 			     .lists = true};
 
 	if (!cli_parse(&l, argc, argv))
 		return l.status;
+	if (l.count > 0 && parse_is(l.words[0], "ready"))
+		return check_readiness(&s, dir, l.count, l.words);
+	if (dir)
+		return cli_usage("nodes", "--data works only with `ready`");
 	return words(&s, l.count, l.words) == STEERING_GO_ON ? steering_run(&s) : CLI_USAGE;
 }

@@ -3,8 +3,11 @@
 #include <unistd.h>
 
 #include "admin/cluster_create.h"
+#include "base/address_list.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "base/mem.h"
+#include "net/net.h"
 #include "tools/cli/caller.h"
 #include "tools/commands/commands.h"
 #include "tools/cli/passes.h"
@@ -24,6 +27,7 @@ struct init_args {
 	struct cluster_init_options options;
 	uint32_t groups, replicas; /* as asked for; 0: not given */
 	const char *expect;
+	char *nodes; /* one numeric address for each endpoint that was found; owned */
 };
 
 static uint32_t count_items(const char *list)
@@ -34,6 +38,24 @@ static uint32_t count_items(const char *list)
 	while (parse_list_next(&list, &item))
 		n++;
 	return n;
+}
+
+/* Each name stands for one node here, even if its host has several addresses. */
+static char *resolve_nodes(const char *typed)
+{
+	char *named = address_list_with_ports(typed), *nodes = mem_must_strdup("");
+	char name[ADDRESS_SIZE_MAX], address[ADDRESS_SIZE_MAX];
+
+	for (const char *rest = named; address_list_next(&rest, name);) {
+		char *shorter = nodes;
+
+		if (net_resolve(name, address, NULL) != 0)
+			continue;
+		nodes = mem_must_printf("%s%s%s", shorter, shorter[0] ? "," : "", address);
+		mem_free(shorter);
+	}
+	mem_free(named);
+	return nodes;
 }
 
 /* No failure: scripts run `init` at each start, and the cluster is usable. */
@@ -71,7 +93,7 @@ static int initialise(struct cli_session *s, const struct init_args *a, json_t *
 	struct cluster_init_result res;
 	struct cli_admin admin;
 	struct msg m = {""};
-	int err = cluster_init(cli_admin_of(&admin, s), s->endpoints, &a->options, &res, &m);
+	int err = cluster_init(cli_admin_of(&admin, s), a->nodes, &a->options, &res, &m);
 
 	if (err)
 		return cli_failure(s, err, &m);
@@ -95,7 +117,7 @@ static void on_initialised(struct cluster_create *create, const struct cluster_i
 
 static int create(struct cli_session *s, const struct init_args *a, json_t *result)
 {
-	struct creating c = {.create = {.endpoints = s->endpoints,
+	struct creating c = {.create = {.endpoints = a->nodes,
 					.expected = a->expect,
 					.options = a->options,
 					.on_initialised = on_initialised},
@@ -119,7 +141,7 @@ static int run(struct cli_session *s, void *ctx)
 	int rc;
 
 	/* Other commands need one node that they find; here a node left out would not be a member. */
-	if (count_items(s->endpoints) != count_items(s->options->endpoints))
+	if (count_items(a->nodes) != count_items(s->options->endpoints))
 		return cli_error(CLI_FAILED, "not all addresses were found, but %s needs all nodes: "
 				 "correct --endpoints", a->options.closed ? "create" : "init");
 	result = json_object();
@@ -159,6 +181,7 @@ int cmd_init(int argc, char **argv)
 		{0}};
 	struct cli_line l = {closed ? help_create : help_init, options, .client = &o,
 			     .words_max = INT_MAX};
+	int rc;
 
 	if (!cli_parse(&l, argc, argv))
 		return l.status;
@@ -169,5 +192,8 @@ int cmd_init(int argc, char **argv)
 	a.options.groups = a.groups ? a.groups : CLUSTER_GROUPS_DEFAULT;
 	a.options.replicas = a.replicas ? a.replicas : count_items(o.endpoints) >= 3 ? 3 : 1;
 	a.options.timeout_ns = o.timeout_ns ? o.timeout_ns : 3600 * NS_PER_S;
-	return cli_run(&o, CLI_NO_CLIENT, run, &a);
+	a.nodes = resolve_nodes(o.endpoints);
+	rc = cli_run(&o, CLI_NO_CLIENT, run, &a);
+	mem_free(a.nodes);
+	return rc;
 }

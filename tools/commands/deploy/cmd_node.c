@@ -31,6 +31,7 @@
 #include "serve/serve.h"
 #include "tools/cli/caller.h"
 #include "tools/cli/cli_admin.h"
+#include "tools/cli/host_names.h"
 #include "tools/cli/node_service.h"
 #include "tools/cli/passes.h"
 #include "tools/cli/restart.h"
@@ -51,7 +52,7 @@ static const char help[] =
 struct node_args {
 	struct kv_node_config cfg;
 	char listen[ADDRESS_SIZE_MAX], advertise[ADDRESS_SIZE_MAX]; /* numeric */
-	char *join; /* numeric; owned */
+	char *join, *typed_join; /* numeric, and with names; owned; each may be NULL */
 	const char *token_file, *metrics;
 	struct kv_token token;
 	struct node_successor successor;
@@ -328,15 +329,29 @@ static void start_recorder(struct node_run *r)
 							     .mount_options = r->args.mount_options});
 }
 
+/* Files in the data directory may have named other addresses than --join. */
+static int start_with_names(struct node_run *r, struct msg *m)
+{
+	struct node_args *a = &r->args;
+	char *named = mem_must_printf("%s,%s", a->typed_join ? a->typed_join : "",
+				      a->cfg.join && a->cfg.join != a->join ? a->cfg.join : "");
+
+	a->cfg.look_up = host_names_init(named, a->join ? a->join : "") ? host_names_look_up : NULL;
+	if (a->cfg.look_up && !a->cfg.join)
+		a->cfg.join = "";
+	mem_free(named);
+	return kv_node_start(&a->cfg, r->loop, &r->node, m);
+}
+
 static int start_node(struct node_run *r, struct msg *m)
 {
-	int err = kv_node_start(&r->args.cfg, r->loop, &r->node, m);
+	int err = start_with_names(r, m);
 
 	if (!node_successor_follows(&r->args.cfg, err, &r->args.successor))
 		return err;
 	r->args.bootstrap_groups = 0;
 	m->text[0] = '\0';
-	return kv_node_start(&r->args.cfg, r->loop, &r->node, m);
+	return start_with_names(r, m);
 }
 
 static int start(struct node_run *r)
@@ -565,8 +580,7 @@ static void warn_of_loopback(const struct node_args *a)
 		net_warn_of_loopback("--advertise", a->cfg.advertise, a->advertise);
 }
 
-/* Names become numbers once, here. Nodes of --join that cannot be found yet will find this one: a
- * name server may start later. */
+/* The names of --join need not resolve yet: the node looks them up again. */
 static int resolve_names(struct node_args *a)
 {
 	struct msg m = {""};
@@ -590,14 +604,13 @@ static int resolve(struct node_args *a)
 	char *advertised = a->cfg.advertise ? address_with_port(a->cfg.advertise) : NULL;
 	int rc;
 
-	a->cfg.join = join;
+	a->cfg.join = a->typed_join = join;
 	a->cfg.listen = own;
 	a->cfg.advertise = advertised;
 	rc = resolve_names(a);
 	a->cfg.join = a->join;
 	a->cfg.listen = a->listen;
 	a->cfg.advertise = advertised ? a->advertise : NULL;
-	mem_free(join);
 	mem_free(own);
 	mem_free(advertised);
 	return rc;
@@ -657,6 +670,7 @@ int cmd_node(int argc, char **argv)
 	board_free(r.board);
 	mount_options_release(&r.mount_options);
 	mem_free(r.args.join);
+	mem_free(r.args.typed_join);
 	mem_free(r.endpoint);
 	return rc;
 }

@@ -556,7 +556,7 @@ static int offer(struct access_args *a, struct kv_pass p, const char *step)
 	p.token = net_secret_public(secret);
 	rc = change(a, (struct kv_access_request){.op = KV_ACCESS_GRANT}, &p);
 	if (rc == CLI_OK) {
-		passes_token(&a->census->roster, secret, text);
+		passes_token(a->session, &a->census->roster, secret, text);
 		access_say(a, "\nOn %s, and paste this token (%s):\n%s\n", step, p.name, text);
 		json_put_text(json_object_get(a->result, "tokens"), p.name, text);
 		explicit_bzero(text, sizeof(text));

@@ -23,14 +23,17 @@
 
 int node_data_read(const char *dir, struct node_data *out, struct msg *m)
 {
+	const struct kv_roster_node *own;
 	struct kv_roster r = {0};
 	struct datadir d;
 	int err = datadir_inspect(dir, &d, m);
 
 	if (!err)
 		err = own_node_read_roster(&d, &r, m);
+	own = err ? NULL : kv_roster_node(&r, d.node);
 	if (!err)
 		*out = (struct node_data){.id = d.node,
+					  .address = mem_must_strdup(own ? own->address : ""),
 					  .replicas = kv_roster_count_places(&r, d.node),
 					  .key_file = datadir_path(&d, "key"),
 					  .peers = admin_addresses(&r, d.node)};
@@ -42,6 +45,7 @@ int node_data_read(const char *dir, struct node_data *out, struct msg *m)
 void node_data_release(struct node_data *d)
 {
 	mem_free(d->key_file);
+	mem_free(d->address);
 	mem_free(d->peers);
 }
 

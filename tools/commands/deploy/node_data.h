@@ -14,6 +14,7 @@ struct node_data { /* as the node has last saved it */
 	uint32_t id;
 	uint32_t replicas;
 	char *key_file; /* owned */
+	char *address;	/* owned */
 	char *peers;	/* the addresses of the other nodes; owned */
 };
 

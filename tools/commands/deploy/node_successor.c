@@ -43,7 +43,7 @@ static int grant(struct cli_session *session, const struct census *c, char token
 		       (unsigned)env_random(loop_env(session->loop)));
 	admin_add_pass(&q.with, &pass);
 	rc = passes_change(session, addresses, &q, NULL);
-	passes_token(&c->roster, secret, token);
+	passes_token(session, &c->roster, secret, token);
 	kv_access_release(&q.with);
 	net_secret_free(secret);
 	mem_free(addresses);
@@ -65,12 +65,12 @@ static int look_for_leaders(struct steering *s, struct msg *text)
 }
 
 /* The token comes last: with it on disk, a start goes on without the old files. */
-static int write_admission(const struct datadir *d, const struct census *c, const char *token)
+static int write_admission(const struct datadir *d, const struct steering *s, const char *token)
 {
 	char join[KV_ENDPOINTS_SIZE];
 	struct msg m = {""};
 
-	passes_endpoints(&c->roster, join);
+	passes_endpoints(s->session, &s->census->roster, join);
 	(void)mkdirat(d->fd, MOVING, 0700);
 	if (datadir_write_secret(d, DATADIR_REJOIN, slice_str(join), &m) != 0 ||
 	    datadir_write_secret(d, MOVING TOKEN, slice_str(token), &m) != 0)
@@ -88,7 +88,7 @@ static int ask_store(struct steering *s)
 	if (rc == CLI_OK && s->census->roster.access.door == KV_DOOR_CLOSED)
 		rc = grant(s->session, s->census, token);
 	if (rc == CLI_OK)
-		rc = write_admission(s->ctx, s->census, token);
+		rc = write_admission(s->ctx, s, token);
 	explicit_bzero(token, sizeof(token));
 	return rc;
 }

@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "mount/handover/anchor_link.h"
 #include "tools/cli/address_book.h"
-#include "tools/commands/mounts/host_names.h"
+#include "tools/cli/host_names.h"
 #include "tools/commands/mounts/mount_args.h"
 
 #define NOWHERE "127.0.0.1:0" /* the endpoint until a host name resolves; nobody can listen there */
@@ -92,7 +92,7 @@ static int serve(struct mount_args *a, struct msg *m)
 		m->text[0] = '\0';
 		cfg.trust = &a->keyring->trust;
 		cfg.memory = address_book_open(cfg.endpoints);
-		host_names_init(a->named, cfg.endpoints);
+		(void)host_names_init(a->named, cfg.endpoints);
 		err = mount_run(&cfg, true, on_serving, a, m);
 		address_book_close(cfg.memory);
 		if (err == ERR_ACCESS || err == ERR_UNTRUSTED)
@@ -137,10 +137,11 @@ int mount_server_run(struct mount_args *a)
 		a->options.fsname =
 			mem_must_printf("%s%s", a->source, mount_args_is_list(a->source) ? "" : "/");
 	if (!err && !a->anchor_endpoints[0]) {
-		err = cli_resolve(a->named, &resolved, &m);
+		if (to_anchor.device) /* an outage may include the resolver */
+			resolved = host_names_resolve_briefly(a->named);
+		else
+			err = cli_resolve(a->named, &resolved, &m);
 		a->anchor_endpoints = resolved ? resolved : NOWHERE;
-		if (err == ERR_NOT_FOUND && to_anchor.device) /* an outage may include the resolver */
-			err = 0;
 	}
 	if (!err)
 		err = serve(a, &m);

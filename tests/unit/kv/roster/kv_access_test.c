@@ -65,6 +65,16 @@ static void key_files_survive_editors_and_mail(void)
 	CHECK_ERR(kv_keyfile_parse(slice_str(file), &k), ERR_CORRUPT);
 }
 
+static void key_files_take_comments(void)
+{
+	struct kv_keyfile k;
+
+	CHECK_OK(kv_keyfile_parse(slice_str("# a\r\n#\npaxfs-key 1 # b\n\n# endpoints c:1\n"
+					    "endpoints unix:/d#e, # f\r\n g:1\n\t# h"), &k));
+	CHECK_STR_EQ(k.endpoints, "unix:/d#e,g:1");
+	CHECK_ERR(kv_keyfile_parse(slice_str("# paxfs-key 1\n"), &k), ERR_CORRUPT);
+}
+
 static void tokens_notice_each_slip(void)
 {
 	struct kv_token t = {CLUSTER, net_secret_random(), "[::1]:1,b:2"}, got;
@@ -332,6 +342,7 @@ static void a_rotation_leaves_the_role_node_to_fresh_keys(void)
 static const struct check_test tests[] = {
 	CHECK_TEST(a_visitor_cannot_redraw_the_list),
 	CHECK_TEST(key_files_come_back),
+	CHECK_TEST(key_files_take_comments),
 	CHECK_TEST(key_files_survive_editors_and_mail),
 	CHECK_TEST(tokens_notice_each_slip),
 	CHECK_TEST(tokens_survive_editors_and_mail),

@@ -6,12 +6,23 @@
 #include "base/mem.h"
 
 #define PROVISIONED_BY "pv.kubernetes.io/provisioned-by"
+#define ENFORCE	       "enforceAccessModes"
 #define UID_LEN	       36u
 #define BAD_SIZE       "the size must be between 1 byte and 1Ei"
 
 static bool has(json_t *object, const char *path, const char *text)
 {
 	return strcmp(kube_text(object, path), text) == 0;
+}
+
+static bool lists(json_t *object, const char *path, const char *text)
+{
+	json_t *list = kube_member(object, path);
+
+	for (size_t i = 0; i < json_array_size(list); i++)
+		if (has(json_array_get(list, i), "", text))
+			return true;
+	return false;
 }
 
 static json_t *annotation(json_t *object, const char *key)
@@ -59,6 +70,9 @@ static json_t *class_of(const struct kube_objects *all, json_t *claim)
 
 static const char *obstacle(json_t *claim, json_t *class)
 {
+	size_t known_parameters =
+		has(class, "parameters." ENFORCE, "true") || has(class, "parameters." ENFORCE, "false");
+
 	if (has(claim, "spec.volumeMode", "Block"))
 		return "paxfs has no block volumes: use volumeMode Filesystem";
 	if (kube_member(claim, "spec.selector"))
@@ -68,8 +82,8 @@ static const char *obstacle(json_t *claim, json_t *class)
 		       "static PersistentVolume";
 	if (!has(claim, "spec.volumeAttributesClassName", ""))
 		return "paxfs supports no VolumeAttributesClass";
-	if (json_object_size(kube_member(class, "parameters")) > 0)
-		return "a StorageClass of paxfs takes no parameters";
+	if (json_object_size(kube_member(class, "parameters")) > known_parameters)
+		return "a StorageClass of paxfs takes no parameters but " ENFORCE ": true or false";
 	if (!is_uid(kube_text(claim, "metadata.uid")))
 		return "the claim's UID is malformed";
 	return kube_bytes(kube_text(claim, "spec.resources.requests.storage")) ? NULL : BAD_SIZE;
@@ -116,6 +130,21 @@ enum decision decide_claim(const struct csi_config *c, const struct kube_objects
 	return DECIDE_REFUSE_EXPAND;
 }
 
+/* Returns a new reference, or NULL. kubelet tells a node only the first of a volume's access modes. */
+static json_t *options_for(json_t *claim, json_t *class)
+{
+	json_t *options = json_copy(kube_member(class, "mountOptions"));
+	bool writes = lists(claim, "spec.accessModes", "ReadWriteOnce") ||
+		      lists(claim, "spec.accessModes", "ReadWriteOncePod");
+
+	if (!has(class, "parameters." ENFORCE, "true") ||
+	    lists(claim, "spec.accessModes", "ReadWriteMany"))
+		return options;
+	options = options ? options : json_array();
+	json_array_append_new(options, json_string(writes ? "exclusive" : "ro"));
+	return options;
+}
+
 json_t *decide_new_volume(const struct csi_config *c, const struct kube_objects *all, json_t *claim)
 {
 	const char *uid = kube_text(claim, "metadata.uid");
@@ -127,7 +156,7 @@ json_t *decide_new_volume(const struct csi_config *c, const struct kube_objects 
 				  "PersistentVolumeClaim", "namespace",
 				  kube_text(claim, "metadata.namespace"), "name",
 				  kube_text(claim, "metadata.name"), "uid", uid);
-	json_t *spec = json_pack("{s:o, s:{s:s, s:s}, s:{s:s}, s:O*, s:O*, s:O*, s:O*}",
+	json_t *spec = json_pack("{s:o, s:{s:s, s:s}, s:{s:s}, s:O*, s:O*, s:O*, s:o*}",
 				 "claimRef", owner,
 				 "csi", "driver", c->name, "volumeHandle", path,
 				 "capacity", "storage",
@@ -135,7 +164,7 @@ json_t *decide_new_volume(const struct csi_config *c, const struct kube_objects 
 				 "accessModes", kube_member(claim, "spec.accessModes"),
 				 "storageClassName", kube_member(class, "metadata.name"),
 				 "persistentVolumeReclaimPolicy", kube_member(class, "reclaimPolicy"),
-				 "mountOptions", kube_member(class, "mountOptions"));
+				 "mountOptions", options_for(claim, class));
 
 	mem_free(path);
 	return json_pack("{s:o, s:o}", "metadata", metadata, "spec", spec);
@@ -145,12 +174,7 @@ json_t *decide_new_volume(const struct csi_config *c, const struct kube_objects 
 
 static bool has_finalizer(json_t *volume)
 {
-	json_t *list = kube_member(volume, "metadata.finalizers");
-
-	for (size_t i = 0; i < json_array_size(list); i++)
-		if (has(json_array_get(list, i), "", DECIDE_FINALIZER))
-			return true;
-	return false;
+	return lists(volume, "metadata.finalizers", DECIDE_FINALIZER);
 }
 
 /* The name of another PersistentVolume whose directory would go with @volume, or NULL. */

@@ -9,6 +9,7 @@
 #include <sys/statvfs.h>
 #include <sys/sysmacros.h>
 #include <sys/vfs.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/crc32c.h"
@@ -75,6 +76,8 @@ static int stage(struct grpc_call *call, const struct volume_request *r)
 		return failed(call, "create", r->staging);
 	err = staged_start(r->staging, r->handle, r->options,
 			   grpc_timeout_s(call, STORE_TIMEOUT_S) * NS_PER_S, &call->error);
+	if (err == ERR_EXISTS && staged_check(r->staging, r->handle, NULL) == ERR_NOT_FOUND)
+		return ERR_CONDITION; /* another mount owns the volume */
 	if (err == ERR_EXISTS)
 		return msg_wrap(&call->error, err, "the pods of one node need the same mount options");
 	/* A host name or a key file may be missing, too. */
@@ -189,12 +192,28 @@ static int attach(struct grpc_call *call, const struct volume_request *r, int tr
 	return err;
 }
 
+/* A mount that has lost the volume refuses even a change without effect. Its pods keep it, and a new
+ * pod needs a new mount. */
+static int detach_former_owner(struct grpc_call *call, const struct volume_request *r)
+{
+	if (!r->exclusive || staged_check(r->staging, r->handle, NULL) != 0)
+		return 0;
+	if (reach_store(call))
+		return ERR_IO;
+	if (removexattr(r->staging, "trusted.paxfs.absent") == 0 || errno != EROFS)
+		return 0;
+	return staged_detach(r->staging, &call->error);
+}
+
 static int publish(struct grpc_call *call, const struct volume_request *r, const char *target)
 {
-	int tree, err = stage(call, r);
 	struct statx sx;
+	bool is_new = !is_mount_root(AT_FDCWD, target, &sx);
+	int tree, err = is_new ? detach_former_owner(call, r) : 0;
 
-	if (err == ERR_EXISTS && !is_mount_root(AT_FDCWD, target, &sx))
+	if (!err)
+		err = stage(call, r);
+	if (err == ERR_EXISTS && is_new)
 		return ERR_CONDITION;
 	if (err)
 		return err;

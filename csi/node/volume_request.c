@@ -15,7 +15,7 @@ static const char allowed[] = " cache snapshot export timeout session_timeout sl
 			      " readahead data_cache max_inodes txn_memory txn_max control_dir noprune"
 			      " atime noatime nodiratime relatime strictatime exec noexec sync async"
 			      " dirsync ro rw nosuid nodev allow_other defaults _netdev filefence"
-			      " idmap nospread spreadall ";
+			      " exclusive idmap nospread spreadall ";
 
 /* False: @out has only the beginning. */
 static bool copy_text(ProtobufCBinaryData text, char *out, size_t size)
@@ -62,13 +62,14 @@ static int add_flags(ProtobufCBinaryData text, struct buf *options, struct msg *
 }
 
 /* A mount would report a bad value only in the log. */
-static int check_values(const char *options, struct msg *m)
+static int check_values(struct volume_request *r, struct msg *m)
 {
 	struct mount_options parsed;
 	int err;
 
 	mount_options_default(&parsed, true);
-	err = mount_options_parse(&parsed, options, m);
+	err = mount_options_parse(&parsed, r->options, m);
+	r->exclusive = parsed.exclusive && !parsed.read_only;
 	mount_options_release(&parsed);
 	return err;
 }
@@ -88,7 +89,7 @@ static int build_options(const Csi__MountVolume *mount, struct volume_request *r
 	if (!err && !copy_text((ProtobufCBinaryData){b.len, b.data}, r->options, sizeof(r->options)))
 		err = msg_set(m, ERR_USAGE, "the volume handle and the mount options are too long");
 	buf_release(&b);
-	return err ? err : check_values(r->options, m);
+	return err ? err : check_values(r, m);
 }
 
 static int parse_group(ProtobufCBinaryData text, gid_t *group, struct msg *m)

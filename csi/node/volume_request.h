@@ -15,6 +15,7 @@ struct volume_request {
 	char handle[PATH_MAX], staging[PATH_MAX];
 	char options[PATH_MAX]; /* for `paxfs mount -o`, with subdir= */
 	bool read_only;		/* concerns only the pod's bind mount */
+	bool exclusive;		/* the staged mount may write, and must own the volume */
 	gid_t group;
 	Csi__AccessMode__Mode mode;
 };

@@ -41,3 +41,7 @@ controller:
 classes:
   paxfs:
     reclaimPolicy: Delete
+    # One machine at a time gets a ReadWriteOnce claim, and ReadOnlyMany mounts read-only.
+    parameters: {enforceAccessModes: "true"}
+    # Pods with `hostUsers: false` need [idmap].
+    mountOptions: []

@@ -313,6 +313,28 @@ test_unstaging_waits_for_the_queue() {
 	cmp -n "$(stat -c %s "$T/written")" "$T/written" "$MNT/b/d/f"
 }
 
+test_an_exclusive_volume_changes_hands() {
+	local server session
+	publish a /a one exclusive
+	publish a /a two exclusive
+	exits 9 "in exclusive use by .*staging/a" stage rival /a exclusive
+	server=$(staged_server a)
+	session=$(ask clients -o json | jq '[.[] | select(.name | endswith("staging/a")).id] | max')
+	kill -STOP "$server"
+	ask clients --evict "$session"
+	stage rival /a exclusive
+	kill -CONT "$server"
+	unstage rival /a
+	publish a /a three exclusive
+	exits 1 'Read-only' touch "$K/pods/one/name"
+	unpublish /a one
+	unpublish /a two
+	until_true 30 gone "$server"
+	touch "$K"/{pods/three,staging/a}/name
+	release a /a three
+	mounts_are 0
+}
+
 test_a_stopped_store() {
 	publish a /a one
 	kill_node 1

@@ -217,7 +217,37 @@ static void the_finalizer_outlasts_the_files(void)
 	CHECK_INT_EQ(then(ENDING), DECIDE_NOTHING);
 }
 
+static const char *added_option(const char *enforces, const char *modes)
+{
+	struct msg patch;
+	json_t *options;
+
+	begin_pending();
+	msg_set(&patch, 0, "{'c': {'parameters': {'enforceAccessModes': '%s'}}}", enforces);
+	change(all.classes, patch.text);
+	msg_set(&patch, 0, SPEC("'accessModes': [%s]"), modes);
+	if (decide_claim(&config, &all, change(claim, patch.text), &why) != DECIDE_PROVISION)
+		return "refused";
+	volume = decide_new_volume(&config, &all, claim);
+	CHECK_OK(json_object_set_new(all.volumes, "pvc-" UID, volume));
+	CHECK_U64_EQ(json_array_size(kube_member(all.classes, "c.mountOptions")), 1);
+	options = kube_member(volume, "spec.mountOptions");
+	return kube_text(json_array_get(options, 1), "");
+}
+
+static void access_modes_become_options(void)
+{
+	CHECK_STR_EQ(added_option("true", "'ReadWriteOnce'"), "exclusive");
+	CHECK_STR_EQ(added_option("true", "'ReadWriteOncePod'"), "exclusive");
+	CHECK_STR_EQ(added_option("true", "'ReadOnlyMany', 'ReadWriteOnce'"), "exclusive");
+	CHECK_STR_EQ(added_option("true", "'ReadOnlyMany'"), "ro");
+	CHECK_STR_EQ(added_option("true", "'ReadWriteOnce', 'ReadWriteMany'"), "");
+	CHECK_STR_EQ(added_option("false", "'ReadWriteOnce'"), "");
+	CHECK_STR_EQ(added_option("yes", "'ReadWriteOnce'"), "refused");
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(access_modes_become_options),
 	CHECK_TEST(quantities_become_bytes),
 	CHECK_TEST(an_odd_claim_spoils_no_list),
 	CHECK_TEST(only_own_claims_get_a_volume),

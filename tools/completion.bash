@@ -117,7 +117,7 @@ _paxfs() {
 		[ "$prev" = access ] && _paxfs_words 'ls grant use revoke close rotate key forget'
 		[ "$prev" = grant ] && _paxfs_words 'admin mount user mirror node'
 		;;
-	nodes:*) [ "$prev" = nodes ] && _paxfs_words 'drain replace resume forget' ;;
+	nodes:*) [ "$prev" = nodes ] && _paxfs_words 'drain replace resume forget ready' ;;
 	groups:*) [ "$prev" = groups ] && _paxfs_words 'add drain resume lead members discard' ;;
 	shards:*) _paxfs_shards ;;
 	snapshot:*) _paxfs_snapshot ;;

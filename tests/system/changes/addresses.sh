@@ -19,8 +19,8 @@ start_at() {                                                # start_at HOST N [O
 	serve "$2" --listen "10.9.0.$1" --join store "${@:3}"
 }
 move_all() { # move_all HOST HOST HOST
+	ip address flush dev lo to 10.9.0.0/24 # first, so that no connection sees its end
 	end n1 n2 n3
-	ip address flush dev lo to 10.9.0.0/24
 	for n in 1 2 3; do start_at "${!n}" $n; done
 }
 is_ready() { PAXFS_KEY_DIR=$T/none px nodes ready --data "$T/data/n$1"; }

@@ -19,6 +19,8 @@ test_driver() {
 
 test_the_manifest_is_generated() { packaging/kubernetes/manifest.sh | diff - packaging/kubernetes/paxfs.yaml; }
 
+test_the_chart_has_this_version() { paxfs --version | grep -w "$(sed -n 's/^version: //p' packaging/helm/paxfs/Chart.yaml)"; }
+
 test_the_image_has_no_settings_of_this_machine() {
 	tar -xOf build/paxfs-csi.tar --wildcards '*.tar' | tar -t >"$T/files"
 	grep -x ./usr/share/paxfs-csi/paxfs.yaml "$T/files"

@@ -228,12 +228,19 @@ test_a_crash_while_no_name_resolves() {
 	echo '127.0.0.1 store' >"$T/hosts"
 	mount --bind "$T/nsswitch.conf" /etc/nsswitch.conf
 	mount --bind "$T/hosts" /etc/hosts
-	node_up node2 -e "$(store_endpoints | sed 's/127.0.0.1/store/g')"
+	PAXFS_CACHE_DIR='' node_up node2 -e "$(store_endpoints | sed 's/127.0.0.1/store/g')"
 	: >"$T/hosts"
 	kill -KILL "$(server_in node2 a)"
 	logs node2 'waits for the store'
 	echo '127.0.0.1 store' >"$T/hosts"
 	timeout 60 mkdir "$A/lives"
+	node_up node3 -e "$(store_endpoints | sed 's/127.0.0.1/store/g')" # it remembers the addresses
+	publish b "$V/b" later
+	: >"$T/hosts"
+	pod_delete node2
+	pod_delete node3
+	node_up node4 -e "$(store_endpoints | sed 's/127.0.0.1/store/g')"
+	timeout 60 mkdir "$B/lives"
 	umount -l /etc/hosts /etc/nsswitch.conf
 }
 # Stands for a thread of a killed server that the kernel holds: it keeps the connection open until an abort.

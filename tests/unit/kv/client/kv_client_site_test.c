@@ -1,5 +1,6 @@
 /* Standbys and their sources: seals, steps, bases, patience, and the role mirror. */
 #include "kv/client/site_internal.h"
+#include "kv/snapshot_stamp.h"
 #include "tests/lib/keeper_case.h"
 
 #define HOLDER 900u
@@ -326,6 +327,16 @@ static bool was_refused(int err)
 	return any;
 }
 
+static bool may_put(const char *key, const char *value)
+{
+	struct snap_request q;
+
+	kv__snap_request_init(&q);
+	kv_meta_key(&q.key, key);
+	txn_put_always(&q.m, buf_slice(&q.key), slice_str(value));
+	return kv__snap_request_end(&q, kv_mirror_may_write(&q.m, PASS));
+}
+
 static int take_id(struct snap_edit *e, void *ctx)
 {
 	e->snap.id = *(uint64_t *)ctx;
@@ -355,6 +366,11 @@ STORY(the_role_changes_only_what_is_its_own)
 	report(take_base());
 	CHECK_TRUE(!was_refused(kv_snap_create(k.client, &backup, &s, &m)));
 	CHECK_TRUE(!was_refused(kv_snaps_record_backup(k.client, 1, &m)));
+	CHECK_TRUE(!was_refused(kv_witness_put(k.client, &s)));
+	CHECK_TRUE(!may_put(KV_KEY_SNAPSHOTS "#ab", "too long a time"));
+	CHECK_TRUE(!may_put(KV_KEY_SNAPSHOTS "#abc", "one time"));
+	CHECK_TRUE(!may_put(KV_KEY_SNAPSHOTS "/ab", "one time"));
+	CHECK_TRUE(may_put(KV_KEY_SNAPSHOTS "#ab", "one time"));
 	CHECK_TRUE(was_refused(kv_snap_publish(k.client, "backup", true, &m)));
 	CHECK_TRUE(!was_refused(kv_snap_drop(k.client, "backup", &m)));
 	CHECK_TRUE(was_refused(create("manual")));

@@ -366,8 +366,7 @@ static int use_witnesses(struct backup_args *a, struct cli_session *s, const str
 {
 	int err = 0;
 
-	j->head.id %= 1ull << SLOT_SHIFT;
-	j->head.id |= (uint64_t)kv_witness_slot(snap) << SLOT_SHIFT;
+	j->head.id = (uint64_t)kv_witness_slot(snap) << SLOT_SHIFT | j->head.id % (1ull << SLOT_SHIFT);
 	if (j->base)
 		err = kv_witness_find(s->client, (uint16_t)(j->base->head.id >> SLOT_SHIFT),
 				      j->base->head.time_ns, &j->base_witnessed);
@@ -473,16 +472,14 @@ static int write_from_snapshot(struct backup_args *a, struct cli_session *s, str
 
 static void explain_size(const struct backup_args *a, const struct backup_job *j)
 {
-	bool has_data = j->head.stored_files > 0;
-
 	if (!j->head.base)
 		cli_error(0, "a rescue lies between %s and this backup, which is therefore a full one",
 			  a->base);
-	else if (has_data && !j->base_witnessed && (j->witnessed || a->blocks))
+	else if (j->head.stored_files > 0 && !j->base_witnessed && (j->witnessed || a->blocks))
 		cli_error(0, "the store has no record of %s, so this backup may repeat its data. "
 			     "Causes: the store went back to old disks, or the base was made before "
 			     "0.6.0 or without the role mirror or admin", a->base);
-	else if (has_data && a->blocks && !backup_adds_layers(j))
+	else if (j->head.stored_files > 0 && a->blocks && !backup_adds_layers(j))
 		cli_error(0, "this backup has each changed file as a whole, because %s %s", a->base,
 			  a->files->head.snapshot ? "is not of an earlier snapshot"
 						  : "was made without --blocks");

@@ -25,6 +25,8 @@
 #define KV_CHANGE_VALUE_MAX 512u   /* bytes: a page leaves longer values out */
 #define KV_NAMES_INODES_MAX 65536u /* each request carries all of them */
 
+#define KV_FEW_CHANGES_BYTES (32u << 10)
+
 #define KV_KIND_BIT(kind) (1u << ((kind) - 'A'))
 /* Locks, mounts and their open files mean nothing at another site. */
 #define KV_KINDS_OF_SITE                                                                           \
@@ -78,6 +80,9 @@ void kv_pager_release(struct kv_pager *p);
  * misses later writes below the cursor, and changes that the holder of a claim has not sent.
  * A live @want needs `keys_only`, and waits for nothing: call kv_changes_settle first. */
 int kv_changes_next(struct kv_pager *p, uint64_t have, uint64_t want);
+/* Likewise, but items of more than KV_FEW_CHANGES_BYTES stay at the node, and p->digest.bytes is their
+ * size. The cursor passes them, so another pager can fetch that range while this one goes on. */
+int kv_changes_scout(struct kv_pager *p, uint64_t have, uint64_t want);
 
 /* Returns when the stored state has each change that a read could see before the call. Like a read
  * of all keys, it ends all claims. With @spares_claims, a claim gives ERR_WOULD_BLOCK instead. */

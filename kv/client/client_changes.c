@@ -11,6 +11,7 @@
 _Static_assert(KV_STATE_EMPTY == TSM_STATE_EMPTY, "states travel as they are");
 _Static_assert(KV_STATE_LIVE == TSM_STATE_LIVE, "states travel as they are");
 _Static_assert(KV_CHANGE_VALUE_MAX == TSM_QUERY_VALUE_MAX, "the nodes leave values out");
+_Static_assert(KV_FEW_CHANGES_BYTES == TSM_QUERY_FEW_BYTES, "the nodes withhold pages");
 _Static_assert(KV_NAMES_INODES_MAX * 8 + 4096 <= COMMAND_SIZE_MAX, "a request holds all inodes");
 
 /* An empty @end is no bound. */
@@ -173,6 +174,11 @@ int kv_changes_settle(struct kv_client *c, bool spares_claims)
 		err = settle_shard(&p);
 	kv_pager_release(&p);
 	return err;
+}
+
+int kv_changes_scout(struct kv_pager *p, uint64_t have, uint64_t want)
+{
+	return next_page(p, (struct tsm_query){TSM_QUERY_FEW_CHANGES, .have = have, .want = want});
 }
 
 int kv_names_next(struct kv_pager *p, uint64_t snapshot, const uint64_t *inodes, uint32_t count)

@@ -339,6 +339,13 @@ static void find_changes(struct query *q)
 	}
 }
 
+static void withhold_items(struct query *q)
+{
+	q->page.bytes = q->items.len;
+	q->page.count = 0;
+	buf_reset(&q->items);
+}
+
 /* ---- names and digests ---- */
 
 static int inode_cmp(const void *a, const void *b)
@@ -450,6 +457,8 @@ int txn__query_export(struct tsm *t, struct dec *d)
 	else if (q.ask.op >= TSM_QUERY_NAMES && q.want > 0)
 		scan_state(&q);
 	note_error(&q, buf_ok(&q.items) ? 0 : ERR_NOMEM);
+	if (q.ask.op == TSM_QUERY_FEW_CHANGES && q.items.len > TSM_QUERY_FEW_BYTES)
+		withhold_items(&q);
 	if (!t->err)
 		reply_encode(&q);
 	buf_release(&q.next);

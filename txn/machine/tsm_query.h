@@ -16,10 +16,12 @@
 #define TSM_QUERY_VALUE_MAX  512u		  /* bytes: a page leaves longer values out */
 #define TSM_QUERY_EFFORT_MAX (2u * 1024u * 1024u) /* bytes: other calls wait for the apply thread */
 #define TSM_QUERY_BOUND_MAX  (KEY_SIZE_MAX + 1u)  /* bytes: the successor of a key */
+#define TSM_QUERY_FEW_BYTES  (32u * 1024u)
 
 enum tsm_query_op {
 	TSM_QUERY_CHANGES,
 	TSM_QUERY_CHANGED_KEYS,
+	TSM_QUERY_FEW_CHANGES, /* a page above TSM_QUERY_FEW_BYTES has no items, but their `bytes` */
 	TSM_QUERY_NAMES,
 	TSM_QUERY_DIGEST,
 	TSM_QUERY_HASHES,

@@ -94,6 +94,8 @@ int kv_site_copy_meta(struct kv_client *source, struct kv_client *standby, struc
 int kv_site_find_latest(struct kv_client *c, bool keeps, struct kv_snap *out, struct msg *m);
 /* The snapshot that has @id, and can be read. ERR_NOT_FOUND, also if it is broken or being dropped. */
 int kv_snap_find_id(struct kv_client *c, uint64_t id, struct kv_snap *out, struct msg *m);
+/* Makes the step @id a manual snapshot, which never expires. If it is gone, @name stays as it is. */
+int kv_site_preserve(struct kv_client *c, uint64_t id, char name[KV_SNAP_NAME_MAX + 1], struct msg *m);
 
 /* ---- on a source: for the roles mirror and admin ---- */
 
@@ -124,12 +126,16 @@ struct kv_follow { /* what a standby says of itself */
 	void (*waiting)(void *ctx, uint64_t waited_ns);
 	void *ctx;
 };
-/* Records @f->base, and drops all other snapshots of this standby. Call it after each commit. */
+/* Records @f->base if this store has it, and drops all other snapshots of this standby.
+ * Call it after each commit. */
 int kv_follower_report(struct kv_client *c, const struct kv_follow *f, struct msg *m);
 /* The same, and then takes the snapshot for the next step, with a name of its own choice. It waits
  * up to 15 minutes for a silent mount. Errors as of kv_snap_create. */
 int kv_follower_snapshot(struct kv_client *c, const struct kv_follow *f, struct kv_snap *out,
 			 struct msg *m);
+/* Can the snapshot of @step be read? Its time must agree, too: a store that was put back from disk
+ * images gives out its ids again. ERR_NOT_FOUND. */
+int kv_follower_find(struct kv_client *c, struct kv_site_step step, struct msg *m);
 /* For admins: deletes the record. The store then drops its snapshots.
  * Revoking its credential does the same. */
 int kv_follower_forget(struct kv_client *c, const struct kv_follower *f, struct msg *m);

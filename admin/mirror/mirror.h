@@ -25,10 +25,13 @@ struct mirror { /* the caller sets the first part, and zeroes the rest */
 	struct kv_site site;	   /* the record, as last read or written */
 	bool is_writer;
 	bool repairs;
+	bool went_back;	  /* the record has become older, and is not yet TORN */
 	uint64_t session; /* with which it last took over; outlasts mirror_close */
 
 	struct mirror_outcome { /* of the last mirror_step */
 		char name[KV_SNAP_NAME_MAX + 1];
+		/* An older step that now never expires; or "". It is also set after an error. */
+		char kept[KV_SNAP_NAME_MAX + 1];
 		struct mirror_counts copied, undone;
 		bool resumed; /* its moment lies before the call */
 		bool compared;
@@ -69,6 +72,7 @@ uint32_t mirror_percent(struct slice cursor); /* of all places */
 
 struct mirror_verify { /* the caller sets the first part, and zeroes the rest */
 	struct kv_client *source, *standby; /* borrowed */
+	uint64_t rate;			    /* as in struct mirror */
 	void (*progress)(struct mirror_verify *v, struct slice cursor); /* may be NULL */
 
 	uint64_t keys, bytes; /* that the source has */

@@ -14,7 +14,6 @@
 #define SLOW_NS	     (2 * NS_PER_S) /* a batch that takes longer shrinks the window */
 #define SAVE_BYTES   (2u << 20)
 #define SAVE_NS	     NS_PER_S
-#define BURST_NS     (100 * NS_PER_MS) /* a rate makes up for so long a pause */
 
 _Static_assert(MIRROR_LIST_BYTES_MAX + FLYING_BYTES + 2 * BATCH_BYTES + SAVE_BYTES <= 15u << 20,
 	       "a cut repeats at most 16 MiB, with the headers of packets");
@@ -35,7 +34,8 @@ struct copier {
 	uint32_t retired, started;
 	uint64_t window_bytes, flying_bytes, unsaved_bytes;
 	struct buf cursor; /* of the last retired batch; empty once it is saved */
-	uint64_t save_ns, send_ns;
+	uint64_t save_ns;
+	struct mirror_pace pace;
 	struct fiber_group fibers;
 	int err;
 	struct msg why;
@@ -193,17 +193,6 @@ static int drain(struct copier *c, uint32_t batches)
 	return c->err;
 }
 
-static int keep_rate(struct copier *c, uint64_t bytes)
-{
-	uint64_t now = env_mono_ns(fiber_env());
-
-	if (c->job->rate == 0)
-		return 0;
-	c->send_ns = u64_max(c->send_ns, now - u64_min(now, BURST_NS));
-	c->send_ns += bytes * NS_PER_S / c->job->rate;
-	return c->send_ns > now ? fiber_sleep(c->send_ns - now) : 0;
-}
-
 /* A page without items also makes a batch, which carries its cursor. */
 static void copy_page(struct copier *c, const struct mirror_page *page)
 {
@@ -220,7 +209,7 @@ static void copy_page(struct copier *c, const struct mirror_page *page)
 		err = buf_set(&b->cursor, batch_fill(b, &d, buf_slice(&page->cursor)));
 		c->flying_bytes += b->counts.bytes;
 		if (!err)
-			err = keep_rate(c, b->counts.bytes);
+			err = mirror_pace_wait(&c->pace, b->counts.bytes);
 		if (!err)
 			err = fiber_group_start(&c->fibers, fiber_sched_self(), batch_main, b);
 		fail_at(c, err, "mirror");
@@ -231,13 +220,15 @@ static void copy_page(struct copier *c, const struct mirror_page *page)
 
 int mirror_copy(const struct mirror_copy *job, struct msg *m)
 {
-	struct mirror_list *list = mirror_list_new(job->have, job->want, job->from);
 	struct copier *c = mem_must_alloc(sizeof(*c));
+	struct mirror_list *list;
 	const struct mirror_page *page = NULL;
 	struct msg why = {""};
 	int err;
 
 	c->job = job;
+	c->pace.rate = job->rate;
+	list = mirror_list_new(job->have, job->want, job->from, &c->pace);
 	c->window_bytes = FLYING_MIN;
 	c->save_ns = env_mono_ns(fiber_env()) + SAVE_NS;
 	kv_pinned_init(&c->wanted, job->want.client, job->want.id);

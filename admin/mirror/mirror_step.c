@@ -27,7 +27,7 @@ static bool is_store(struct kv_client *c, const uint8_t id[KV_CLUSTER_ID_SIZE])
 
 static bool has_had_step(const struct kv_site *s)
 {
-	return s->latest_id || s->base.source_id;
+	return s->latest_id || s->base.time_ns;
 }
 
 static bool is_final(const struct mirror *mi, const struct kv_site *theirs, struct kv_site_step step)
@@ -76,15 +76,11 @@ int mirror_check_source(struct mirror *mi, struct msg *m)
 	return read_source(mi, &theirs, m);
 }
 
-/* A source that was put back from disk images uses its ids again, so the time must agree, too. */
 int mirror_find_step(struct kv_client *source, struct kv_site_step step, struct msg *m)
 {
-	struct kv_snap snap;
-	int err = step.source_id ? kv_snap_find_id(source, step.source_id, &snap, m) : ERR_NOT_FOUND;
+	int err = kv_follower_find(source, step, m);
 
-	if (err == ERR_NOT_FOUND || (!err && snap.time_ns != step.time_ns))
-		return mirror_blame(m, ERR_STALE, "source");
-	return at_source(m, err);
+	return err == ERR_NOT_FOUND ? mirror_blame(m, ERR_STALE, "source") : at_source(m, err);
 }
 
 static struct kv_follow describe(struct mirror *mi)
@@ -102,8 +98,19 @@ static int report(struct mirror *mi, struct msg *m)
 	return at_source(m, kv_follower_report(mi->source, &self, m));
 }
 
+/* The source may have lost changes, so the latest step may be their only copy. It also gives out data
+ * versions again, which incremental backups of the standby would trust under the same cluster number. */
+static int distrust_history(struct mirror *mi, struct msg *m)
+{
+	int err = kv_site_preserve(mi->standby, mi->site.latest_id, mi->step.kept, m);
+
+	if (!err)
+		mi->site.renumber = mi->site.number + 1;
+	return err;
+}
+
 /* A source that neither has the base nor remembers it may have gone back in time, as in a rescue.
- * Each report overwrites that memory, so this comes first. ERR_STALE: the base is gone. */
+ * ERR_STALE: the base is gone. */
 static int find_base(struct mirror *mi, struct msg *m)
 {
 	struct kv_site *s = &mi->site;
@@ -117,8 +124,10 @@ static int find_base(struct mirror *mi, struct msg *m)
 	for (uint32_t i = 0; i < all.count; i++)
 		remembers |= all.items[i].base_time_ns == s->base.time_ns;
 	kv_followers_release(&all);
+	if (!err && !remembers)
+		err = distrust_history(mi, m);
 	if (!err && !remembers) {
-		s->renumber = s->number + 1;
+		s->base.source_id = 0; /* once is enough */
 		err = kv_site_put(mi->standby, s, m);
 	}
 	return err ? err : ERR_STALE;
@@ -126,13 +135,8 @@ static int find_base(struct mirror *mi, struct msg *m)
 
 int mirror_register(struct mirror *mi, struct msg *m)
 {
-	int err;
-
 	CHECK(mi->is_writer);
-	if (mi->site.next.source_id) /* a report would drop that snapshot */
-		return 0;
-	err = find_base(mi, m);
-	return err && err != ERR_STALE ? err : report(mi, m);
+	return mi->site.next.source_id ? 0 : report(mi, m); /* a report would drop `next` */
 }
 
 /* ---- beginning ---- */
@@ -150,31 +154,36 @@ static int return_to_base(struct mirror *mi, struct msg *m)
 	return err ? err : mirror_undo(mi, m);
 }
 
-/* A rescued source gives out data versions again. Incremental backups of the standby would trust
- * them, unless its own cluster number changes, too. */
-static void follow_number(struct kv_site *s, const struct kv_snap *next)
+/* ERR_STALE: the standby's cluster number must rise first. */
+static int follow_number(struct mirror *mi, uint32_t number, struct msg *m)
 {
-	if (has_had_step(s) && s->source_number != KV_CLUSTER_NUMBER(next->id))
-		s->renumber = s->number + 1;
-	s->source_number = KV_CLUSTER_NUMBER(next->id);
+	struct kv_site *s = &mi->site;
+	int err = has_had_step(s) && s->source_number != number ? distrust_history(mi, m) : 0;
+
+	if (err)
+		return err;
+	s->source_number = number;
+	return s->renumber > s->number ? msg_set(m, ERR_STALE, "the source may have lost changes") : 0;
 }
 
+/* The base is looked up after `next` is taken, so both belong to one history of the source. */
 static int begin(struct mirror *mi, struct msg *m)
 {
-	int err = return_to_base(mi, m);
-	enum mirror_phase phase = err ? MIRROR_COMPARING : MIRROR_COPYING;
 	struct kv_follow self = describe(mi);
 	struct kv_site *s = &mi->site;
+	enum mirror_phase phase;
 	struct kv_snap next;
+	int err = kv_follower_snapshot(mi->source, &self, &next, m);
 
-	if (err && err != ERR_STALE)
-		return err;
-	err = kv_follower_snapshot(mi->source, &self, &next, m);
 	if (err)
 		return msg_wrap(m, err, "cannot take a snapshot of the source");
-	follow_number(s, &next);
-	if (s->renumber > s->number)
-		return msg_set(m, ERR_STALE, "the source may have lost changes");
+	err = return_to_base(mi, m);
+	if (err && err != ERR_STALE)
+		return err;
+	phase = err ? MIRROR_COMPARING : MIRROR_COPYING;
+	err = follow_number(mi, KV_CLUSTER_NUMBER(next.id), m);
+	if (err)
+		return err;
 	memcpy(s->source, kv_client_layout(mi->source)->cluster, sizeof(s->source));
 	s->next = (struct kv_site_step){next.id, next.time_ns};
 	s->phase = phase;
@@ -239,6 +248,21 @@ static int copy(struct mirror *mi, struct msg *m)
 	return advise_on_space(mi, mirror_copy(&job, m), m);
 }
 
+/* If only the base is gone, the keys below the cursor stay right. */
+static int copy_or_compare(struct mirror *mi, struct msg *m)
+{
+	int err = copy(mi, m);
+
+	if (err != ERR_STALE || mi->site.phase != MIRROR_COPYING)
+		return err;
+	err = mirror_find_step(mi->source, mi->site.next, m);
+	if (err)
+		return err;
+	mi->site.phase = MIRROR_COMPARING;
+	err = kv_site_put(mi->standby, &mi->site, m);
+	return err ? err : copy(mi, m);
+}
+
 /* ---- committing ---- */
 
 static void name_step(struct mirror *mi, uint32_t nth)
@@ -287,9 +311,11 @@ static int run_phases(struct mirror *mi, struct msg *m)
 	mi->step.resumed = s->phase == MIRROR_COPYING || s->phase == MIRROR_COMPARING;
 	err = mi->step.resumed ? mirror_find_step(mi->source, s->next, m) : begin(mi, m);
 	if (!err)
-		err = copy(mi, m);
+		err = copy_or_compare(mi, m);
 	if (!err)
 		err = kv_site_copy_meta(mi->source, mi->standby, m);
+	if (!err) /* reads name only its id, which old disk images may have given out again */
+		err = mirror_find_step(mi->source, s->next, m);
 	if (!err && theirs.state != KV_SITE_SOURCE) /* it may have been promoted meanwhile */
 		err = read_source(mi, &theirs, m);
 	return err ? err : commit(mi, &theirs, m);

@@ -24,7 +24,8 @@ static int compare_rest(struct mirror_verify *v, const struct kv_site *s, struct
 {
 	const struct mirror_state have = {v->standby, s->latest_id, "standby"};
 	const struct mirror_state want = {v->source, s->base.source_id, "source"};
-	struct mirror_list *list = mirror_list_new(have, want, buf_slice(cursor));
+	struct mirror_pace pace = {.rate = v->rate};
+	struct mirror_list *list = mirror_list_new(have, want, buf_slice(cursor), &pace);
 	const struct mirror_page *page;
 	int err;
 
@@ -56,6 +57,8 @@ int mirror_verify(struct mirror_verify *v, struct msg *m)
 		err = mirror_find_step(v->source, s.base, m);
 		if (!err)
 			err = compare_rest(v, &s, &cursor, m);
+		if (!err && v->wrong + v->surplus > 0) /* its id may name another snapshot by now */
+			err = mirror_find_step(v->source, s.base, m);
 		if (err != ERR_STALE)
 			break;
 	}

@@ -22,13 +22,23 @@ void mirror_close(struct mirror *mi)
 
 /* ---- connecting ---- */
 
+/* Old disk images of the standby may know this session, and take its writes in any phase. */
+static int read_record(struct mirror *mi, struct msg *m)
+{
+	uint64_t version = mi->site.version;
+	int err = kv_site_get(mi->standby, &mi->site, m);
+
+	mi->went_back |= mi->site.version < version;
+	return err;
+}
+
 static int read_site(struct mirror *mi, struct msg *m)
 {
 	uint64_t version = mi->site.version;
 	int err = mi->standby ? 0 : kv_client_open(&mi->config, &mi->standby, m);
 
 	if (!err)
-		err = kv_site_get(mi->standby, &mi->site, m);
+		err = read_record(mi, m);
 	if (err || mi->site.version != version || kv_client_id(mi->standby) != mi->site.writer ||
 	    kv_client_session_lost(mi->standby))
 		mi->is_writer = false;
@@ -107,10 +117,15 @@ int mirror_abandon(struct mirror *mi, struct msg *m)
 /* A rescue may have set back any group, and also the record. Then the phase says nothing. */
 static int notice_rescue(struct mirror *mi, struct msg *m)
 {
-	if (mi->site.number == own_number(mi))
+	int err;
+
+	if (mi->site.number == own_number(mi) && !mi->went_back)
 		return 0;
 	mi->site.number = own_number(mi);
-	return mirror_abandon(mi, m);
+	err = mirror_abandon(mi, m);
+	if (!err)
+		mi->went_back = false;
+	return err;
 }
 
 static int take_record(struct mirror *mi, struct msg *m)
@@ -190,11 +205,11 @@ void mirror_fail(struct mirror *mi, const struct msg *why)
 	struct kv_site *s = &mi->site;
 	struct msg m = {""};
 
-	if (mi->is_writer && !fiber_interrupted() && kv_site_get(mi->standby, s, &m) == 0 &&
+	if (mi->is_writer && !fiber_interrupted() && read_record(mi, &m) == 0 &&
 	    s->writer == mi->session && s->state == KV_SITE_STANDBY) {
 		memcpy(s->error, why->text, sizeof(s->error) - 1);
 		s->error_ns = env_wall_ns(mi->config.env);
-		(void)kv_site_put(mi->standby, s, &m);
+		(void)(mi->went_back ? mirror_abandon(mi, &m) : kv_site_put(mi->standby, s, &m));
 	}
 	mirror_close(mi);
 }

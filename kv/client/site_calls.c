@@ -209,6 +209,28 @@ int kv_snap_find_id(struct kv_client *c, uint64_t id, struct kv_snap *out, struc
 	return err ? msg_set(m, err, "the snapshot of the mirror is deleted or broken") : 0;
 }
 
+static int make_manual(struct snap_edit *e, void *ctx)
+{
+	const struct kv_snap *s = ctx;
+
+	if (!e->exists || e->snap.token != s->token)
+		return ERR_NOT_FOUND;
+	e->snap.kind = KV_SNAP_MANUAL;
+	return 0;
+}
+
+int kv_site_preserve(struct kv_client *c, uint64_t id, char name[KV_SNAP_NAME_MAX + 1], struct msg *m)
+{
+	struct kv_snap s = {0};
+	int err = kv_snap_find_id(c, id, &s, m);
+
+	if (!err)
+		err = kv__site_explain(m, kv__snap_edit(c, s.name, kv__deadline(c), make_manual, &s));
+	if (!err)
+		memcpy(name, s.name, sizeof(s.name));
+	return err == ERR_NOT_FOUND ? 0 : err;
+}
+
 static int keep_for_session(struct kv_client *c, uint64_t id)
 {
 	struct kv_follower reader = {.base_id = id};

@@ -7,7 +7,9 @@
 #include "kv/snapshot_stamp.h"
 
 #define ADMIN_RECORDS 100u /* of the catalog: the role mirror leaves them to others */
-#define BASE_PREFIX   "mirror-%08" PRIx32 "-" /* with the beginning of the standby's id */
+#define BASES_FROM    "mirror-"
+#define BASES_TO      "mirror."
+#define BASE_PREFIX   BASES_FROM "%08" PRIx32 "-" /* with the beginning of the standby's id */
 
 bool kv__follower_owns(const struct kv_follower *f, const struct kv_snap *s)
 {
@@ -38,35 +40,70 @@ static int find_record(struct kv_client *c, const struct kv_followers *all, stru
 	return kv__site_check_level(c);
 }
 
-static void note_base(struct kv_follower *own, const struct kv_snaps *list, struct kv_site_step base)
+static bool has_step(const struct kv_snaps *list, struct kv_site_step step)
 {
-	own->base_id = 0;
-	own->base_time_ns = base.time_ns;
-	for (const struct kv_snap *s = list->items; s < list->items + list->count; s++) {
-		if (s->id != base.source_id || s->state != KV_SNAP_READY)
-			continue;
-		own->base_id = s->id;
+	for (const struct kv_snap *s = list->items; s < list->items + list->count; s++)
+		if (s->id == step.source_id && s->time_ns == step.time_ns && s->state == KV_SNAP_READY)
+			return true;
+	return false;
+}
+
+/* Lists all bases, and the snapshot of @step. That has another name only after a switch, so most steps
+ * keep the rest of the catalog off the link. @sites may be NULL. */
+static int read_bases(struct kv_client *c, struct kv_site_step step, struct kv_snaps *list,
+		      struct kv_sites *sites)
+{
+	struct snap_head head;
+	int err = kv__snaps_read_range(c, BASES_FROM, BASES_TO, list, sites);
+
+	if (err || step.source_id == 0 || has_step(list, step))
+		return err;
+	kv_snaps_release(list);
+	if (sites)
+		kv_followers_release(&sites->followers);
+	return kv__snaps_read(c, kv__deadline(c), list, &head, sites);
+}
+
+int kv_follower_find(struct kv_client *c, struct kv_site_step step, struct msg *m)
+{
+	struct kv_snaps list;
+	int err = read_bases(c, step, &list, NULL);
+
+	if (!err && !has_step(&list, step))
+		err = ERR_NOT_FOUND;
+	kv_snaps_release(&list);
+	return kv__site_explain(m, err);
+}
+
+/* `base_time_ns` proves to a standby that this store once had its base, so hearsay never sets it. */
+static int note_base(struct kv_client *c, struct kv_follower *own, const struct kv_follow *f, bool found)
+{
+	if (found && own->base_id == f->base.source_id && own->every_ns == f->every_ns &&
+	    own->dropped_ns == 0)
+		return 0;
+	own->every_ns = f->every_ns;
+	own->base_id = found ? f->base.source_id : 0;
+	if (found) {
+		own->base_time_ns = f->base.time_ns;
 		own->dropped_ns = 0;
 	}
+	return kv__follower_put(c, own);
 }
 
 static int report(struct kv_client *c, const struct kv_follow *f, struct kv_follower *own,
 		  struct msg *m)
 {
-	struct snap_head head;
 	struct kv_sites sites;
 	struct kv_snaps list;
-	int err = kv__snaps_read(c, kv__deadline(c), &list, &head, &sites);
+	int err = read_bases(c, f->base, &list, &sites);
 
 	*own = (struct kv_follower){0};
 	if (err)
 		return kv__site_explain(m, err);
 	memcpy(own->store, f->store, sizeof(own->store));
 	err = kv_site_is_standby(&sites.own) ? ERR_READ_ONLY : find_record(c, &sites.followers, own);
-	own->every_ns = f->every_ns;
-	note_base(own, &list, f->base);
 	if (!err)
-		err = kv__follower_put(c, own);
+		err = note_base(c, own, f, has_step(&list, f->base));
 	for (const struct kv_snap *s = list.items; !err && s < list.items + list.count; s++)
 		if (kv__follower_owns(own, s) && (s->id == 0 || s->id != own->base_id))
 			err = kv__snap_discard(c, s);

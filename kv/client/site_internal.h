@@ -7,6 +7,12 @@
 
 #define SITE_PATIENCE_NS (900 * NS_PER_S) /* a mirror's snapshot waits so long for claims */
 
+/* ---- snap_catalog.c ---- */
+
+/* As kv__snaps_read, but @out has only items: those with a name in [@from, @to). */
+int kv__snaps_read_range(struct kv_client *c, const char *from, const char *to, struct kv_snaps *out,
+			 struct kv_sites *sites);
+
 /* ---- site_record.c ---- */
 
 void kv__sites_ask(struct txn_mini *m); /* adds one read */

@@ -234,6 +234,27 @@ int kv__snaps_read(struct kv_client *c, uint64_t deadline_ns, struct kv_snaps *o
 	return kv__snap_request_end(&q, err);
 }
 
+int kv__snaps_read_range(struct kv_client *c, const char *from, const char *to, struct kv_snaps *out,
+			 struct kv_sites *sites)
+{
+	struct snap_request q;
+	int err;
+
+	*out = (struct kv_snaps){0};
+	kv__snap_request_init(&q);
+	txn_scan(&q.m, key_of(&q.key, "/", from), key_of(&q.other, "/", to), TXN_SCAN_ITEMS_MAX);
+	if (sites)
+		kv__sites_ask(&q.m);
+	err = kv__exec_as(c, &q.m, 0, kv__deadline(c), &q.r);
+	if (!err)
+		err = take_records(q.r.reads, (struct slice){0}, out);
+	if (!err && sites)
+		err = kv__sites_take(&q.r.reads[1], sites);
+	if (err)
+		kv_snaps_release(out);
+	return kv__snap_request_end(&q, err);
+}
+
 void kv_snaps_release(struct kv_snaps *s)
 {
 	mem_free(s->items);

@@ -1,10 +1,14 @@
 /* A mirror between two real stores dies at each of its calls. Plain reads of the standby's latest
  * step must then give one moment of a model of the source. */
+#include <stdio.h>
+
 #include "admin/mirror/mirror.h"
 #include "base/bytes.h"
 #include "base/err.h"
+#include "base/fiber_cond.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
+#include "tests/lib/sample.h"
 
 #define KINDS	 "BDFGISXZLHMQ" /* Z is a kind of the future */
 #define OF_SITE	 "LHMQ"
@@ -15,7 +19,7 @@ struct moment {
 	uint8_t value[SLOTS]; /* 0: the key is absent */
 };
 
-enum mishap { NOTHING, NEXT_IS_DROPPED, ALL_IS_DROPPED, UNDO, MISHAPS };
+enum mishap { NOTHING, NEXT_IS_DROPPED, UNDO, BASE_IS_DROPPED, ALL_IS_DROPPED, MISHAPS };
 
 static struct kvf sites[2];
 static struct kv_transport *net;
@@ -29,6 +33,11 @@ static uint32_t draw(uint32_t below)
 {
 	dice = dice * 6364136223846793005u + 1442695040888963407u;
 	return (uint32_t)(dice >> 33) % below;
+}
+
+static bool is_sample(void)
+{
+	return sample_of(2) < 2;
 }
 
 /* ---- the model ---- */
@@ -197,16 +206,25 @@ static uint32_t snapshots_of_source(void)
 	return ready;
 }
 
+static void drop_base(void)
+{
+	struct kv_snap base = {0};
+
+	CHECK_OK(kv_snap_find_id(source, record().base.source_id, &base, &why));
+	CHECK_OK(kv_snap_drop_forced(source, base.name, &why));
+}
+
 static void suffer(enum mishap what)
 {
 	struct mirror mi = new_mirror();
 	struct kv_follow self = {.base = record().base};
 
 	memcpy(self.store, sites[1].layout.cluster, sizeof(self.store));
-	if (what == ALL_IS_DROPPED)
-		self.base.source_id = 0;
-	if (what == NEXT_IS_DROPPED || what == ALL_IS_DROPPED)
+	if (what == NEXT_IS_DROPPED || what == ALL_IS_DROPPED ||
+	    (what == BASE_IS_DROPPED && !record().next.source_id))
 		CHECK_OK(kv_follower_report(source, &self, &why));
+	if (what >= BASE_IS_DROPPED)
+		drop_base();
 	if (what == UNDO) {
 		CHECK_OK(mirror_take_over(&mi, &why));
 		CHECK_OK(mirror_undo(&mi, &why));
@@ -218,12 +236,13 @@ static void suffer(enum mishap what)
 
 static void die_at_each_call(void)
 {
+	const uint32_t stride = is_sample() ? 3 * MISHAPS + 1 : 1;
 	uint32_t halves[MISHAPS] = {0};
 	bool died = true;
 
 	(void)change_source();
 	CHECK_FALSE(catch_up().compared);
-	for (uint32_t calls = 1; died; calls++) {
+	for (uint32_t calls = 1; died; calls += stride) {
 		struct moment first = change_source(), second;
 		enum mishap what = calls % MISHAPS;
 
@@ -235,11 +254,11 @@ static void die_at_each_call(void)
 		(void)step_dies_after(1 + draw(2 * calls));
 		CHECK_TRUE(latest_is(&first) || latest_is(&second) || latest_is(&now));
 		CHECK_TRUE(snapshots_of_source() <= 2);
-		CHECK_TRUE(!catch_up().compared || what == ALL_IS_DROPPED);
+		CHECK_TRUE(!catch_up().compared || what >= BASE_IS_DROPPED);
 		CHECK_INT_EQ(snapshots_of_source(), 1);
 	}
 	for (uint32_t i = 0; i < MISHAPS; i++)
-		CHECK_TRUE(halves[i] > 0);
+		CHECK_TRUE(halves[i] > 0 || is_sample());
 }
 
 static struct mirror_verify verify(void)
@@ -288,6 +307,181 @@ static void take_turns(void)
 	mirror_close(&second);
 	CHECK_OK(mirror_step(&first, &why));
 	mirror_close(&first);
+}
+
+/* ---- events in the middle of a step ---- */
+
+enum instant { WHILE_COPYING, BEFORE_SNAPSHOT, AFTER_COMMIT, INSTANTS };
+
+static struct {
+	struct kv_transport transport;
+	enum instant instant;
+	void (*event)(void); /* NULL: it is over */
+	struct kv_site seen; /* before the step; later, before the event */
+	bool is_busy;
+	struct fiber_cond free;
+} trap;
+static struct moment in_image;
+
+static bool has_come(uint8_t type)
+{
+	if (trap.instant == BEFORE_SNAPSHOT)
+		return type == KV_EXEC;
+	return trap.instant == WHILE_COPYING ? record().phase == MIRROR_COPYING
+					     : record().base.time_ns != trap.seen.base.time_ns;
+}
+
+/* No call reaches the source during the event. */
+static int trapped_call(struct kv_transport *t, const char *address, uint8_t type,
+			const struct slice *parts, unsigned count, uint64_t deadline_ns,
+			struct buf *reply)
+{
+	(void)t;
+	while (trap.is_busy)
+		fiber_cond_wait_uninterruptible(&trap.free);
+	trap.is_busy = true;
+	if (trap.event && has_come(type)) {
+		trap.seen = record();
+		trap.event();
+		trap.event = NULL;
+	}
+	trap.is_busy = false;
+	fiber_cond_broadcast(&trap.free);
+	return net->call(net, address, type, parts, count, deadline_ns, reply);
+}
+
+static int step_with(struct mirror *mi, void (*event)(void), enum instant instant)
+{
+	struct kv_client_config from = config_of(&sites[0], &trap.transport);
+	int err;
+
+	from.timeout_ns *= 3;
+	trap.transport.call = trapped_call;
+	CHECK_OK(kv_client_open(&from, &mi->source, &why));
+	trap.seen = record();
+	trap.instant = instant;
+	trap.event = event;
+	err = mirror_step(mi, &why);
+	CHECK_TRUE(trap.event == NULL);
+	if (err)
+		mirror_fail(mi, &why);
+	mirror_close(mi);
+	kv_client_close(mi->source);
+	return err;
+}
+
+static void lose_the_base(void)
+{
+	struct mirror mi = new_mirror();
+
+	(void)change_source();
+	(void)catch_up();
+	(void)change_source();
+	CHECK_OK(step_with(&mi, drop_base, WHILE_COPYING));
+	CHECK_TRUE(mi.step.compared && latest_is(&now));
+	CHECK_U64_EQ(mi.site.base.source_id, trap.seen.next.source_id);
+}
+
+static void copy_disk(struct kvf *site, bool back)
+{
+	const char *disk = site->nodes[1].dir;
+	char image[160];
+
+	snprintf(image, sizeof(image), "%s.image", disk);
+	kvf_kill(site, 1);
+	kvf_remove(back ? disk : image);
+	kvf_copy(back ? image : disk, back ? disk : image);
+	CHECK_OK(kvf_start(site, 1));
+}
+
+/* Other snapshots get the ids of the base and of `next`. */
+static void put_source_back(void)
+{
+	struct kv_snap s;
+	char name[16];
+
+	copy_disk(&sites[0], true);
+	now = in_image;
+	for (unsigned i = 0; i < 2; i++) {
+		(void)change_source();
+		snprintf(name, sizeof(name), "other-%u", draw(1000000));
+		CHECK_OK(kv_snap_create(source, &(struct kv_snap_request){.name = name}, &s, &why));
+	}
+}
+
+static void source_goes_back(void)
+{
+	for (uint32_t instant = 0; instant < sample_of(INSTANTS); instant++) {
+		struct mirror mi = new_mirror();
+		struct kv_snap lost = {0};
+
+		(void)change_source();
+		copy_disk(&sites[0], false);
+		in_image = change_source();
+		(void)catch_up();
+		(void)change_source();
+		CHECK_OK(step_with(&mi, put_source_back, instant));
+		CHECK_TRUE(instant == AFTER_COMMIT || latest_is(&now));
+		(void)catch_up();
+		CHECK_U64_EQ(KV_CLUSTER_NUMBER(record().latest_id), instant + 1);
+		CHECK_OK(kv_snap_find_id(standby, trap.seen.latest_id, &lost, &why));
+		CHECK_U64_EQ(lost.kind, KV_SNAP_MANUAL);
+	}
+}
+
+static void put_standby_back(void)
+{
+	copy_disk(&sites[1], true);
+}
+
+/* The image knows the writer's session, so the step's writes land in the phase IDLE. */
+static void standby_goes_back(void)
+{
+	struct mirror mi = new_mirror();
+	struct moment first;
+
+	(void)change_source();
+	CHECK_OK(mirror_step(&mi, &why));
+	copy_disk(&sites[1], false);
+	first = change_source();
+	CHECK_TRUE(step_with(&mi, put_standby_back, WHILE_COPYING) != 0);
+	CHECK_TRUE(latest_is(&first));
+	(void)change_source();
+	(void)catch_up();
+}
+
+/* ---- many small records ---- */
+
+#define SMALL_PUTS 200u
+#define SMALL_SIZE 500u
+
+static void copy_small_records(void)
+{
+	const uint32_t count = 30 * SMALL_PUTS;
+	struct mirror_verify v = {source, standby, .rate = count * SMALL_SIZE / 8};
+	uint8_t key[KEY_SIZE], value[SMALL_SIZE] = {0};
+	struct txn_result r;
+	struct txn_mini m;
+	uint64_t begin_ns;
+
+	txn_mini_init(&m);
+	txn_result_init(&r);
+	for (uint32_t i = 1; i <= count; i++) {
+		(void)key_of(i % 16 ? 4 : i / 16 % 5 * 12, memset(key, 0, sizeof(key)));
+		be32_put(key + TXN_KEY_HEAD, i);
+		txn_put(&m, slice_of(key, sizeof(key)), slice_of(value, sizeof(value)));
+		if (i % SMALL_PUTS != 0)
+			continue;
+		CHECK_OK(txn_exec(kv_client_executor(source), &m, &r));
+		txn_mini_reset(&m);
+	}
+	txn_result_release(&r);
+	txn_mini_release(&m);
+	CHECK_U64_EQ(catch_up().copied.puts, count);
+	begin_ns = env_mono_ns(fiber_env());
+	CHECK_OK(mirror_verify(&v, &why));
+	CHECK_TRUE(v.keys == count && v.wrong + v.surplus == 0);
+	CHECK_TRUE(env_mono_ns(fiber_env()) - begin_ns > 350 * NS_PER_MS); /* 8/16 s, less a burst */
 }
 
 /* ---- two stores ---- */
@@ -351,9 +545,40 @@ static void a_replaced_program_waits_for_its_successor(void)
 	with_two_stores(take_turns);
 }
 
+static void a_step_outlives_its_base(void)
+{
+	with_two_stores(lose_the_base);
+}
+
+static void an_old_image_of_the_source_passes_for_no_snapshot(void)
+{
+	with_two_stores(source_goes_back);
+}
+
+static void an_old_image_of_the_standby_keeps_no_stray_key(void)
+{
+	with_two_stores(standby_goes_back);
+}
+
+static void withheld_pages_arrive_and_verify_keeps_its_rate(void)
+{
+	with_two_stores(copy_small_records);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(no_death_shows_half_a_step),
+	CHECK_TEST(withheld_pages_arrive_and_verify_keeps_its_rate),
 	CHECK_TEST(a_repair_sends_only_what_differs),
 	CHECK_TEST(a_replaced_program_waits_for_its_successor),
+	CHECK_TEST(a_step_outlives_its_base),
+	CHECK_TEST(an_old_image_of_the_source_passes_for_no_snapshot),
+	CHECK_TEST(an_old_image_of_the_standby_keeps_no_stray_key),
 };
-CHECK_MAIN(tests)
+
+/* Each case starts two stores, so `make test` has time for only the first two. */
+int main(int argc, char **argv)
+{
+	bool is_short = is_sample() && argc == 1 && !getenv("ASAN_OPTIONS");
+
+	return check_main(tests, is_short ? 2 : sizeof(tests) / sizeof(tests[0]), argc, argv);
+}

@@ -101,7 +101,7 @@ test_a_source_goes_back_in_time() {
 	echo kept >"$A/version"
 	at a snapshot create with-the-id-of-the-base
 	refuses 1 'no common snapshot' at b mirror verify
-	step
+	refuses 0 "lost changes, so $(latest_step) stays" step
 	standby_equals_source
 	[ "$(number_of_standby)" = 1 ]
 }

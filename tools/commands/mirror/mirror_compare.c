@@ -47,8 +47,7 @@ static int compare(struct cli_session *s, struct comparison *c, struct msg *m)
 		err = mirror_check_source(mi, m);
 	if (err)
 		return err;
-	c->found = (struct mirror_verify){
-		.source = mi->source, .standby = mi->standby, .progress = show_progress};
+	c->found = (struct mirror_verify){mi->source, mi->standby, mi->rate, .progress = show_progress};
 	c->line.next_ns = env_mono_ns(fiber_env()) + QUIET_NS;
 	err = mirror_verify(&c->found, m);
 	progress_line_clear(&c->line);

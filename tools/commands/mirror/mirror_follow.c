@@ -167,6 +167,14 @@ static void print_step(const struct follower *f, double seconds)
 	(void)fflush(stdout);
 }
 
+static void warn_of_loss(struct mirror_outcome *o)
+{
+	if (o->kept[0])
+		cli_error(0, "the source may have lost changes, so %s stays until you remove it with "
+			     "`paxfs snapshot rm`", o->kept);
+	o->kept[0] = '\0';
+}
+
 static int step(struct follower *f, struct msg *m)
 {
 	uint64_t begin_ns = now_ns();
@@ -178,6 +186,7 @@ static int step(struct follower *f, struct msg *m)
 	if (!err)
 		err = mirror_step(&f->mirror, m);
 	progress_line_clear(&f->line);
+	warn_of_loss(&f->mirror.step);
 	if (err) {
 		mirror_link_explain(&f->link, err, m);
 		mirror_fail(&f->mirror, m);

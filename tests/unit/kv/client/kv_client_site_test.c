@@ -168,12 +168,15 @@ STORY(a_rescue_neither_opens_a_standby_nor_undoes_a_promotion)
 
 STORY(the_last_step_waits_for_the_former_source)
 {
+	struct kv_snap common = {0};
+
 	become_writer();
 	memcpy(site.source, follow.store, sizeof(site.source));
 	site.keep_ns = 0;
 	commit("common");
 	enter(KV_SITE_SOURCE);
-	report((struct kv_snap){.id = site.latest_id});
+	CHECK_OK(kv_snap_find_id(k.client, site.latest_id, &common, &m));
+	report(common);
 	CHECK_TRUE(exists(site.latest_id));
 	report(take_base());
 	CHECK_TRUE(!exists(site.latest_id));

@@ -78,12 +78,12 @@ test_an_empty_disk_takes_the_address_of_a_sound_server() {
 	all_ready 1 2 3 4
 	echo fourth >"$MNT/f"
 }
+get() { PAXFS_KEY_FILE=$T/secret setpriv --reuid 1000 --regid 1000 --clear-groups "$T/paxfs" get f; }
 test_a_secret_of_root_with_comments() {
 	{ printf '# for the pods\n\n' && sed 's/$/ # a remark/' "$T/key"; } | sed 's/$/\r/' >"$T/secret"
 	chown 0:1000 "$T/secret"
 	install -m 755 "$PAXFS" "$T/paxfs"
 	chmod o+x "$T"
-	get() { PAXFS_KEY_FILE=$T/secret setpriv --reuid 1000 --regid 1000 --clear-groups "$T/paxfs" get f; }
 	for mode in 444 460; do
 		chmod $mode "$T/secret"
 		exits 1 'others may use' get

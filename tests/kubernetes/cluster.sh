@@ -5,7 +5,8 @@
 #   cluster.sh run TOOLS SHARE COMMAND...  starts the cluster, runs COMMAND in it, and removes it
 #   cluster.sh inside SHARE COMMAND...     runs another command in that cluster
 #
-# SHARE is /share on all nodes, and SHARE/bin is /sbin. The nodes log to SHARE/log. NODES=2 adds a node.
+# SHARE is /share on all nodes, and SHARE/bin is /sbin. The nodes log to SHARE/log. NODES=2 adds a node;
+# NODES=0 leaves Kubernetes out.
 # Pods reach the nodes and DNS at 10.88.0.1. There is no kube-proxy, and no limit on a pod's memory or CPU.
 set -euo pipefail
 SELF=$(realpath "$0")
@@ -28,11 +29,13 @@ await() { # await SECONDS COMMAND...
 daemon() { "${@:2}" </dev/null >"/share/log/$1" 2>&1 & }
 
 tools() {
-	local packages=(containerd runc containernetworking-plugins busybox-static docker-registry skopeo podman)
+	local packages=(containerd runc containernetworking-plugins busybox-static docker-registry skopeo
+		podman podman-compose netavark aardvark-dns)
 	local programs=(etcd kube-{apiserver,controller-manager,scheduler} kubelet kubectl helm coredns) found
 	mkdir -p "$1"
 	cd "$1"
-	if [ ! -d debian ]; then
+	if [ ! -e debian/usr/bin/podman-compose ]; then
+		rm -rf debian
 		apt-get install --simulate --no-install-recommends "${packages[@]}" | awk '/^Inst [^ ]* \(/ { print $2 }' |
 			xargs apt-get download -qq -o APT::Sandbox::User=root "${packages[@]}"
 		for deb in *.deb; do
@@ -265,9 +268,9 @@ cluster() {
 	ldconfig -X
 	registry
 	for n in $(seq "$NODES"); do add_node "$n"; done
-	control_plane
+	[ "$NODES" = 0 ] || control_plane
 	for n in $(seq "$NODES"); do await 120 kubectl wait --for condition=Ready "node/node$n"; done
-	await 120 kubectl get serviceaccount default
+	[ "$NODES" = 0 ] || await 120 kubectl get serviceaccount default
 	"$@" &
 	wait $!
 }
@@ -276,5 +279,5 @@ case ${1:-} in
 tools | run | inside) "$@" ;;
 enter | cluster | node) [ $$ = 1 ] && "$@" ;; # only as the first process of a new namespace
 add_node) [ "$SELF" = /kubernetes-cluster.sh ] && "$@" ;; # only in a cluster
-*) sed -n '2,9s/^# \?//p' "$SELF" >&2 && exit 2 ;;
+*) sed -n '2,10s/^# \?//p' "$SELF" >&2 && exit 2 ;;
 esac

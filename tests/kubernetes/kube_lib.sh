@@ -10,6 +10,7 @@ unset PAXFS_KEY_DIR # all files share one store, and root's key for it
 export PAXFS_ENDPOINTS=10.0.0.1,10.0.0.2,10.0.0.3
 IMAGE=registry.example:5000/paxfs-csi:1
 WAIT_S=180
+PAGE=docs/kubernetes.md
 
 soon() { # like until_true, but kubectl is too heavy to run more often
 	local end=$((SECONDS + WAIT_S))
@@ -32,7 +33,7 @@ fails() { # fails PATTERN COMMAND...
 
 # typed HEADING [WRAPPER...]: runs the commands of that section of the manual, or only its STEPS, and checks their output.
 typed() {
-	perl tests/kubernetes/typed.pl script "$1" <docs/kubernetes.md >"$T/typed"
+	perl tests/kubernetes/typed.pl script "$1" <"$PAGE" >"$T/typed"
 	IMAGE=$IMAGE timeout $((4 * WAIT_S)) "${@:2}" bash -eo pipefail "$T/typed" || ! explain
 }
 

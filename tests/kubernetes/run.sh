@@ -17,7 +17,8 @@ share() { # the cluster sees nothing else of this tree
 	install -C packaging/kubernetes/paxfs-store.sh "$SHARE/bin/paxfs-store"
 	ln -sf paxfs "$SHARE/bin/mount.paxfs"
 	mkdir -p "$SHARE/tree/build"
-	cp -r --remove-destination --parents docs/kubernetes.md {packaging,tests}/kubernetes packaging/helm tests/system/lib/lib.sh "$SHARE/tree"
+	cp -r --remove-destination --parents docs/{kubernetes,containers}.md {packaging,tests}/kubernetes packaging/{helm,compose.yaml} \
+		tests/system/lib/lib.sh "$SHARE/tree"
 }
 inside() {
 	"$cluster" inside "$SHARE" ONLY="${ONLY:-}" "$@" 9>&-
@@ -31,7 +32,7 @@ down() {
 up() {
 	cp "$BUILD/paxfs-csi.tar" "$SHARE/tree/build" || return
 	"$cluster" tools "$TOOLS" || return
-	NODES=2 "$cluster" run "$TOOLS" "$SHARE" sh -c 'touch /up && exec sleep infinity' 9>&- &
+	NODES=${NODES:-2} "$cluster" run "$TOOLS" "$SHARE" sh -c 'touch /up && exec sleep infinity' 9>&- &
 	started=$!
 	trap down EXIT
 	trap 'exit 130' INT TERM HUP
@@ -59,7 +60,7 @@ if [ "${1:-}" = --up ]; then
 	exit
 fi
 
-[ $# -gt 0 ] || set -- install manual pods restarts outages driver_cases controller_cases removal first_start chart
+[ $# -gt 0 ] || set -- install manual pods restarts outages driver_cases controller_cases removal compose first_start chart
 passed=0
 failed=0
 for name; do

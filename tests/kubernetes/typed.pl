@@ -21,7 +21,7 @@ my $count = 0;
 for my $step (split /^(?=\d+\. )/m, $section) {
 	next if $ENV{STEPS} && !grep { $step =~ /^$_\. / } split ' ', $ENV{STEPS};
 	for (split /^(?=\$ )/m, join '', $step =~ /^ {4,7}(.*\n)/gm) {
-		my ($command, $output) = /\A\$ (.*<<END\n(?s:.*?)\nEND|(?:.*&&\n)*.*)\n((?s:.*))/ or die "no command: $_";
+		my ($command, $output) = /\A\$ (.*<<END\n(?s:.*?)\nEND|(?:.*(?:&&|\\)\n)*.*)\n((?s:.*))/ or die "no command: $_";
 		next if $command eq 'sudo make image'; # `make test-kubernetes` has done that
 		my $lines = join ' ', map { quoted($_) } split /\n/, $output;
 		print 'echo ', quoted("\$ $command"), "\n{ $command\n}";

@@ -1,4 +1,5 @@
 /* Standbys and their sources: seals, steps, bases, patience, and the role mirror. */
+#include "kv/changes.h"
 #include "kv/client/site_internal.h"
 #include "kv/snapshot_stamp.h"
 #include "tests/lib/keeper_case.h"
@@ -284,6 +285,21 @@ STORY(a_base_outwaits_a_silent_holder_and_bars_nobody)
 	buf_release(&record);
 }
 
+STORY(changes_settle_only_when_claims_have_ended)
+{
+	unsigned wanted = 0;
+
+	CHECK_OK(claim(&silent, false));
+	CHECK_ERR(kv_changes_settle(k.client, true), ERR_WOULD_BLOCK);
+	CHECK_OK(kv_client_claims(k.client, 1, count_wanted, &wanted));
+	CHECK_U64_EQ(wanted, 0);
+	CHECK_TRUE(kv_changes_settle(k.client, false) != 0);
+	CHECK_OK(kv_client_claims(k.client, 1, count_wanted, &wanted));
+	CHECK_U64_EQ(wanted, 1);
+	CHECK_OK(claim(&silent, true));
+	CHECK_OK(kv_changes_settle(k.client, true));
+}
+
 STORY(no_group_is_sealed_before_all_claims_end)
 {
 	site = (struct kv_site){0};
@@ -399,6 +415,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_base_stays_until_the_next_or_by_force),
 	CHECK_TEST(a_new_credential_takes_the_base_over),
 	CHECK_TEST(a_base_outwaits_a_silent_holder_and_bars_nobody),
+	CHECK_TEST(changes_settle_only_when_claims_have_ended),
 	CHECK_TEST(no_group_is_sealed_before_all_claims_end),
 	CHECK_TEST(the_role_changes_only_what_is_its_own),
 };

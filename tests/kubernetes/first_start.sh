@@ -16,7 +16,7 @@ cat >"$T/faults" <<-'END'
 	paxfs() { command paxfs "$@" && { [[ $* = *json ]] || crash; }; }
 	mv() {
 		command mv "$@" && crash
-		while [[ $2 = */draft.key && -e ${HOLD:-} ]]; do sleep 0.2; done
+		while [[ $2 = */disk/draft.key && -e ${HOLD:-} ]]; do sleep 0.2; done
 	}
 END
 

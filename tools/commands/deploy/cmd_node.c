@@ -604,13 +604,17 @@ static int resolve(struct node_args *a)
 	char *advertised = a->cfg.advertise ? address_with_port(a->cfg.advertise) : NULL;
 	int rc;
 
-	a->cfg.join = a->typed_join = join;
+	a->cfg.join = join;
 	a->cfg.listen = own;
 	a->cfg.advertise = advertised;
 	rc = resolve_names(a);
 	a->cfg.join = a->join;
 	a->cfg.listen = a->listen;
 	a->cfg.advertise = advertised ? a->advertise : NULL;
+	if (rc == CLI_OK)
+		a->typed_join = join;
+	else
+		mem_free(join);
 	mem_free(own);
 	mem_free(advertised);
 	return rc;

@@ -131,9 +131,15 @@ static struct kv_follower *follower_of(const struct site_round *r, const struct 
 
 /* ---- snapshots ---- */
 
-/* @newer: steps. */
-static bool has_expired(const struct site_round *r, const struct kv_snap *s, uint32_t newer)
+struct newer_steps {
+	uint32_t count;
+	uint64_t time_ns; /* of the oldest */
+};
+
+/* A step ages only once it has a successor, so it outlasts the end of a long outage. */
+static bool has_expired(const struct site_round *r, const struct kv_snap *s, struct newer_steps newer)
 {
+	uint64_t since_ns = newer.count ? newer.time_ns : s->time_ns;
 	uint64_t now_ns = env_wall_ns(r->c->cfg.env);
 
 	if (s->kind == KV_SNAP_BASE)
@@ -141,14 +147,14 @@ static bool has_expired(const struct site_round *r, const struct kv_snap *s, uin
 	if (s->kind != KV_SNAP_STEP)
 		return false;
 	/* Without a latest step, an older one may be the only whole state of a standby. */
-	if (newer == 0 && kv_site_is_standby(&r->sites->own))
+	if (newer.count == 0 && kv_site_is_standby(&r->sites->own))
 		return false;
-	return newer >= STEPS_MAX ||
-	       (now_ns >= s->time_ns && now_ns - s->time_ns >= r->sites->own.keep_ns);
+	return newer.count >= STEPS_MAX ||
+	       (now_ns >= since_ns && now_ns - since_ns >= r->sites->own.keep_ns);
 }
 
 static enum kv_snap_state next_state(const struct site_round *r, const struct kv_snap *s,
-				     uint32_t newer)
+				     struct newer_steps newer)
 {
 	if (kv__sites_need(r->sites, s))
 		return s->state == KV_SNAP_DROPPING ? KV_SNAP_READY : s->state;
@@ -181,7 +187,7 @@ static int fail(struct site_round *r, const struct kv_snap *s, int why)
 
 static bool keep_snapshots(struct site_round *r)
 {
-	uint32_t newer = 0;
+	struct newer_steps newer = {0};
 	bool changed = false;
 	int err = 0;
 
@@ -191,8 +197,9 @@ static bool keep_snapshots(struct site_round *r)
 		struct kv_snap now = *s;
 
 		now.state = next_state(r, s, newer);
-		newer += now.state == KV_SNAP_READY &&
-			 (s->kind == KV_SNAP_STEP || s->id == r->sites->own.latest_id);
+		if (s->state == KV_SNAP_READY &&
+		    (s->kind == KV_SNAP_STEP || s->id == r->sites->own.latest_id))
+			newer = (struct newer_steps){newer.count + 1, s->time_ns};
 		if (now.state == s->state && !why)
 			continue;
 		err = why ? fail(r, s, why) : kv__snap_move(r->c, s, &now);

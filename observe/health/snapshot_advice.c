@@ -9,9 +9,29 @@
 #define NAMES_MAX   3u
 #define WORTH_BYTES (16u << 20) /* freeing less does not help: the user must delete files, too */
 #define MORE_SIZE   sizeof(" and 4000 more")
+#define ONLY_SPARED "; snapshots of a mirror keep deleted data: see `paxfs snapshot ls`"
+
+bool snapshot_is_only_copy(const struct kv_snap *s)
+{
+	struct slice name = slice_str(s->name);
+	bool is_dated = name.len >= strlen("step-2000-01-01T00:00:00") && strchr(s->name, ':');
+
+	return slice_has_prefix(name, slice_str("diverged-")) ||
+	       (s->kind == KV_SNAP_MANUAL && is_dated && slice_has_prefix(name, slice_str("step-")));
+}
+
+/* A mirror needs its bases and its latest step. */
+static bool is_spared(const struct kv_snaps *all, const struct kv_snap *s)
+{
+	bool is_latest = s->kind == KV_SNAP_STEP;
+
+	for (const struct kv_snap *t = s + 1; is_latest && t < all->items + all->count; t++)
+		is_latest = t->kind != KV_SNAP_STEP;
+	return is_latest || s->kind == KV_SNAP_BASE || snapshot_is_only_copy(s);
+}
 
 /* Keeps those that hold data, or will once a file is deleted. Returns what they hold. */
-static uint64_t keep_holders(struct kv_snaps *all)
+static uint64_t keep_holders(struct kv_snaps *all, bool *spares)
 {
 	uint64_t bytes = 0;
 	uint32_t kept = 0;
@@ -19,6 +39,10 @@ static uint64_t keep_holders(struct kv_snaps *all)
 	for (uint32_t i = 0; i < all->count; i++) {
 		if (all->items[i].state != KV_SNAP_READY && all->items[i].state != KV_SNAP_BROKEN)
 			continue;
+		if (is_spared(all, &all->items[i])) {
+			*spares = true;
+			continue;
+		}
 		bytes += all->items[i].bytes;
 		all->items[kept++] = all->items[i];
 	}
@@ -91,8 +115,11 @@ static void name_largest(struct kv_snaps *all, size_t reserved, struct msg *m)
 void snapshot_advice_add(struct kv_snaps *all, const char *endpoints, struct msg *m)
 {
 	struct msg store = {""}, step, schedule;
-	uint64_t held = keep_holders(all);
+	bool spares = false;
+	uint64_t held = keep_holders(all, &spares);
 
+	if (all->count == 0 && spares && fits(m, strlen(ONLY_SPARED)))
+		msg_add(m, ONLY_SPARED);
 	if (all->count == 0)
 		return;
 	if (endpoints)

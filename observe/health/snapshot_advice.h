@@ -10,4 +10,7 @@ void snapshot_advice_add(struct kv_snaps *all, const char *endpoints, struct msg
 /* The same from a fiber, after asking the store. Adds nothing if the store does not answer. */
 void snapshot_advice_ask(struct kv_client *c, const char *endpoints, struct msg *m);
 
+/* A mirror has kept @s, because it may have changes that the other site lacks. */
+bool snapshot_is_only_copy(const struct kv_snap *s);
+
 #endif

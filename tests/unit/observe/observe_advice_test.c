@@ -56,6 +56,18 @@ static void those_without_data_do_not_count(void)
 	CHECK_STR_EQ(m.text, "full");
 }
 
+static void those_of_a_mirror_are_spared(void)
+{
+	take((unsigned[]){99, 99, 20, 99}, 4);
+	snprintf(items[0].name, sizeof(items[0].name), "diverged-once");
+	items[1].kind = KV_SNAP_BASE;
+	items[2].kind = items[3].kind = KV_SNAP_STEP;
+	snapshot_advice_add(&all, NULL, &m);
+	CHECK_CONTAINS(m.text, "data: c (20.0M); `paxfs snapshot rm c` frees 20.0M");
+	snapshot_advice_add(&all, NULL, &m); /* now c is the latest */
+	CHECK_CONTAINS(m.text, "see `paxfs snapshot ls`");
+}
+
 /* A name that is cut may be that of another snapshot. */
 static void a_command_is_never_cut(void)
 {
@@ -85,6 +97,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_later_one_shares_its_data_with_older_ones),
 	CHECK_TEST(all_keep_files_from_being_deleted),
 	CHECK_TEST(those_without_data_do_not_count),
+	CHECK_TEST(those_of_a_mirror_are_spared),
 	CHECK_TEST(a_command_is_never_cut),
 };
 CHECK_MAIN(tests)

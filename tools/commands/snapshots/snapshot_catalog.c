@@ -3,6 +3,7 @@
 #include <time.h>
 
 #include "base/err.h"
+#include "observe/health/snapshot_advice.h"
 #include "tools/cli/snapshot_use.h"
 #include "tools/commands/snapshots/cmd_snapshot.h"
 #include "tools/output/json_out.h"
@@ -229,7 +230,7 @@ static int drop_older(struct cli_session *s, const char *name, bool force, json_
 	for (uint32_t i = 0; i < older && !err; i++) {
 		const char *old = all.items[i].name;
 
-		if (!force && slice_has_prefix(slice_str(old), slice_str("diverged-")))
+		if (!force && snapshot_is_only_copy(&all.items[i]))
 			err = msg_set(m, ERR_PERM,
 				      "snapshot \"%s\" stays: it has changes that the other site lacks",
 				      old);

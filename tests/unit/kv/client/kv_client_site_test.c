@@ -141,6 +141,8 @@ STORY(steps_expire_unless_latest_scheduled_or_read)
 	check_catalog("daily=r last=r");
 	CHECK_ERR(kv_snap_drop(k.client, "last", &m), ERR_PERM);
 	commit("tomorrow");
+	check_catalog("last=r tomorrow=r");
+	k.wall_ahead_ns += HOUR_NS;
 	check_catalog("tomorrow=r");
 }
 

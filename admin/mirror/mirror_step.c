@@ -41,8 +41,7 @@ static int revise_final(struct mirror *mi, const struct kv_site *theirs, struct 
 {
 	struct kv_site *s = &mi->site;
 
-	if (!mi->is_writer || !s->final || !is_store(mi->source, s->source) ||
-	    is_final(mi, theirs, s->base))
+	if (!s->final || !is_store(mi->source, s->source) || is_final(mi, theirs, s->base))
 		return 0;
 	s->final = false;
 	return kv_site_put(mi->standby, s, m);

@@ -61,9 +61,13 @@ int mirror_connect(struct mirror *mi, struct msg *m)
 	int err = read_site(mi, m);
 	struct msg why = {""};
 
-	if ((err == ERR_TIMEOUT || err == ERR_UNREACHABLE) && renumber(mi, 0, &why) == 0)
-		err = read_site(mi, m);
-	return err;
+	if (err != ERR_TIMEOUT && err != ERR_UNREACHABLE)
+		return err;
+	switch (renumber(mi, 0, &why)) {
+	case 0: return read_site(mi, m);
+	case ERR_ABORTED: return msg_set(m, ERR_ABORTED, "%s", why.text);
+	default: return err;
+	}
 }
 
 /* ---- taking over ---- */

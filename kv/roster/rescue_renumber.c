@@ -12,17 +12,27 @@ static bool loses_nothing(const struct kv_rescue *r)
 	return !r->salvaged && (r->resumed || !r->needed);
 }
 
-/* The advice of a rescue, to name a silent node as dead, does not apply. */
-static void name_silent_node(const struct kv_rescue *r, struct msg *m)
+/* Unless nodes are halted, the store can replace a silent node, and needs no rescue. */
+static int name_silent_node(const struct kv_rescue *r, struct msg *m)
 {
+	bool halted = false;
+
+	RESCUE_FOR_EACH(r, s)
+		halted |= s->look.halted;
 	for (uint32_t i = 0; i < r->roster.node_count; i++) {
 		const struct kv_roster_node *n = &r->roster.nodes[i];
 
-		if (n->state != KV_NODE_GONE && !kv_rescue_survivor(r, n->id))
-			msg_set(m, 0,
-				"node %u does not answer at %s: start it, or replace and forget it",
-				n->id, n->address);
+		if (n->state == KV_NODE_GONE || kv_rescue_survivor(r, n->id))
+			continue;
+		if (halted)
+			return msg_set(m, ERR_ABORTED,
+				       "the store is halted, and node %u does not answer at %s: start "
+				       "it, or run `paxfs rescue --dead %u`; then try again",
+				       n->id, n->address, n->id);
+		msg_set(m, 0, "node %u does not answer at %s: start it, or replace and forget it",
+			n->id, n->address);
 	}
+	return ERR_CONDITION;
 }
 
 static int renumber(struct kv_rescue *r, struct msg *m)
@@ -47,7 +57,7 @@ int kv_rescue_renumber(const struct kv_rescue_config *cfg, uint32_t least, struc
 	if (!err && (r->resumed || KV_CLUSTER_NUMBER(r->roster.version) < least))
 		err = renumber(r, m);
 	if (err == ERR_CONDITION)
-		name_silent_node(r, m);
+		err = name_silent_node(r, m);
 	kv_rescue_free(r);
 	return err ? msg_wrap(m, err, "cannot raise the cluster number") : 0;
 }

@@ -62,7 +62,6 @@ test_refusals() {
 	force a
 	echo again >"$A/file"
 	refuses 1 'not demoted' at b mirror promote
-	step
 	site_down a
 	refuses 3 '--force promotes' at b mirror promote --timeout 2s
 	mirror_is b '.state == "standby"'
@@ -157,14 +156,15 @@ test_a_second_standby_is_left_behind() {
 	refuses 1 "demote --to $c" at c mirror promote
 	at a mirror demote --to "$c"
 	refuses 1 "demoted for the standby $c" at a mirror demote --to "$b"
-	start_follower c --foreground --every 1s
-	until_true 60 mirror_is c .final
+	at c mirror follow --once
+	mirror_is c .final
 	refuses 1 'not chosen' at b mirror promote
 	mirror_is b '.final | not'
 	force b
 	step_back
+	refuses 1 'standby, too' at c mirror follow --once
+	mirror_is c '.final | not'
 	refuses 1 'standby of another site' at c mirror promote
-	until_true 60 mirror_is c '.final | not'
 }
 
 test_a_demoted_source_may_be_off() {
@@ -347,6 +347,86 @@ test_kills_at_any_request() {
 	done
 	note "the longest command has under $nth writes"
 	[ "$nth" -gt 50 ]
+}
+
+# `local up` waits in vain while the store is halted, but leaves the nodes running.
+start_nodes() { # start_nodes SITE
+	local pid id
+	become "$1" local up --data "$T/$1/data" >/dev/null &
+	pid=$!
+	for id in 1 2 3; do until_true 60 node_listens "$1" $id; done
+	kill -KILL $pid || true
+	wait $pid || true
+}
+node_listens() { (: <>"/dev/tcp/$(endpoints_of "$1" | cut -d, -f"$2" | tr : /)"); }
+
+# Kills one node of a random site, or all three. A lone one may stay dead until the command has ended.
+nodes_die_during() { # nodes_die_during WRITES SITE ARGUMENT...: at one of the command's first WRITES
+	local sites=("$2" a b) choices=(1 2 3 '1 2 3') nth=$((RANDOM % $1 + 1)) real=$PAXFS site ids id command
+	site=${sites[RANDOM % 3]} ids=${choices[RANDOM % 4]}
+	echo "${*:2}: nodes $ids of $site die at write $nth"
+	: >"$T/writes"
+	PAXFS=strace at "$2" -o "$T/writes" -e trace=write,writev -e "inject=write,writev:delay_exit=400ms:when=$nth" \
+		"$real" mirror "${@:3}" --timeout 3s &
+	command=$!
+	until_true 120 grep -E 'DELAYED|^[+]' "$T/writes"
+	for id in $ids; do kill_node_at "$site" "$id"; done
+	((${#ids} == 1 && RANDOM % 2)) || start_nodes "$site"
+	wait $command || [ $? -le 3 ]
+	start_nodes "$site"
+	at "$2" mirror "${@:3}"
+}
+test_kills_of_nodes() {
+	local round
+	new_sites 3
+	for round in $(seq "${SWITCH_ROUNDS:-1}"); do
+		at a put file "planned $round"
+		nodes_die_during 50 a demote --force
+		refuses 1 . at a put file late
+		nodes_die_during 130 b promote
+		file_is b "planned $round"
+		step_back
+		[ -z "$(diverged a)" ]
+
+		at b put file "unsent $round"
+		nodes_die_during 60 a promote --force --yes
+		demote b
+		nodes_die_during 220 b follow --once --from "$(endpoints_of a)"
+		file_is b "planned $round" "$(latest_step)"
+		file_is b "unsent $round" "$(diverged b)"
+		at b snapshot rm "$(diverged b)"
+		at b mirror verify
+	done
+}
+
+is_halted() { [ -e "$T/$1/data/n$2/rescue" ]; }
+halt_for_a_fail_back() { # leaves all nodes of a halted, and node 3 dead
+	local real=$PAXFS
+	new_sites 3
+	force b
+	at a put file unsent
+	demote a
+	PAXFS=strace become a -D -o /dev/null -e trace=write,writev -e inject=write,writev:delay_exit=50ms \
+		"$real" mirror follow --once --from "$(endpoints_of b)" & # so the halt lasts for seconds
+	echo $! >"$T/follower.pid"
+	until_true 60 is_halted a 3
+	kill_node_at a 3
+	stop_follower KILL
+}
+test_a_halted_node_returns() {
+	halt_for_a_fail_back
+	start_nodes a
+	step_back --timeout 5s
+	file_is a unsent "$(diverged a)"
+	at a mirror verify
+}
+test_a_halted_node_is_lost() {
+	halt_for_a_fail_back
+	refuses 1 'paxfs rescue --dead 3' at a mirror promote --force --yes --timeout 2s
+	at a rescue --dead 3 --yes
+	force a
+	file_is a first
+	file_is a unsent "$(diverged a)"
 }
 
 run_tests

@@ -178,6 +178,8 @@ static int take_last_step(struct mirror *mi, struct msg *m)
 	int err = kv_site_get(mi->source, &theirs, m);
 	char id[33];
 
+	if (!err && theirs.state != KV_SITE_DEMOTED)
+		(void)mirror_check_source(mi, m); /* records that the last step is not final */
 	if (!err && kv_site_is_standby(&theirs))
 		return msg_set(m, ERR_INVAL, "the source has become the standby of another site");
 	if (!err && theirs.state != KV_SITE_DEMOTED)

@@ -1,0 +1,99 @@
+#!/bin/bash
+# A mirror through the life of its stores: an upgraded source, `init` and `create`, and new keys.
+# shellcheck source=tests/system/lib/mirror_lib.sh
+. "$(dirname "$0")/../lib/mirror_lib.sh"
+RELEASED=$RELEASES_DIR/716af911/paxfs
+
+remove_sites() { sites_down && rm -rf "$T"/[abc]; }
+has_arrived() { [ "$(at b get file --at "$(latest_step)")" = "$1" ]; }
+arrives() { at a put file "$1" && until_true 60 has_arrived "$1"; }
+
+test_an_upgraded_source() {
+	[ -x "$RELEASED" ] || { skip 'no released program' && return; }
+	PAXFS=$RELEASED site_up a --nodes 3 --groups 2
+	site_up b --nodes 1 --groups 1 --standby
+	scatter old 5
+	PAXFS=$RELEASED at a snapshot create before
+	ln "$A/old1/f" "$A/link"
+	refuses 1 'upgrade' step
+	refuses 1 'upgrade' at a mirror demote --force
+	site_down a
+	site_up a
+	refuses 1 'upgrade --finish' step
+	refuses 1 'upgrade --finish' at a mirror demote --force
+	refuses 1 'of its own' at a init -e "$(endpoints_of a)" --standby
+	at a access close --yes
+	refuses 1 'level 6' at a access grant mirror site-b
+	mirror_is a '.state == "source" and .standbys == []'
+	site_down a
+	PAXFS=$RELEASED site_up a # the refusals have left no trace
+	site_down a
+	site_up a
+	at a upgrade --finish
+	at a access grant mirror site-b | at b mirror follow --once
+	standby_equals_source
+	at a umount "$A"
+	PAXFS=$RELEASED at a mount "$(endpoints_of a)" "$A" -o cache=close
+	echo patch | dd of="$A/link" conv=notrunc
+	rm -r "$A/old2"
+	tree_of "$A" >"$T/tree"
+	refuses 1 'still mounted' at a mirror demote
+	at a umount "$A"
+	at a mirror demote
+	at b mirror promote
+	PAXFS=$RELEASED at b mount "$(endpoints_of b)" "$A"
+	tree_of "$A" | diff "$T/tree" -
+	touch "$A/new"
+	at b umount "$A"
+	at a mirror follow --once --from "$(endpoints_of b)" -o json | jq -e '.compared | not'
+	at a mirror verify
+}
+
+# Blank nodes on the ports that a local store has just had.
+made_by() { # made_by init|create
+	local address id=0
+	remove_sites
+	site_up a --nodes 1 --groups 1
+	site_up b --nodes 3 --groups 1
+	site_down b
+	rm "$T/b/data/local.json"
+	trap 'jobs -p | xargs -r kill; wait' EXIT
+	for address in $(endpoints_of b | tr , ' '); do
+		id=$((id + 1))
+		become b node --id $id --data "$T/b/$address" --listen "$address" &
+	done
+	for _ in 1 2; do at b "$1" -e "$(endpoints_of b)" --groups 2 --standby; done
+	at b "$1" -e "$(endpoints_of b)"
+	refuses 1 standby at b put file own
+	at a put file first
+	step
+	at b mirror promote --force --yes
+	refuses 1 'of its own' at b "$1" -e "$(endpoints_of b)" --standby
+	[ "$(at b get file)" = first ]
+}
+test_init_makes_a_standby() { made_by init; }
+test_create_makes_a_standby() { made_by create; }
+
+test_both_sites_get_new_keys() {
+	remove_sites
+	sites_up 3
+	for site in a b; do at $site access close --yes; done
+	at a access grant mirror site-b | at b mirror follow --once
+	start_follower b --foreground --every 1s
+	for site in b a; do
+		at $site access rotate --yes
+		arrives $site
+		at $site access rotate --finish --yes
+		arrives "$site finished"
+	done
+	stop_follower
+	at a access rotate --yes # the mirror misses this one
+	at a put file last
+	at a mirror demote --force
+	at b mirror promote
+	[ "$(at b get file)" = last ]
+	at b access grant mirror site-a | at a mirror follow --once
+	at a mirror verify
+}
+
+run_tests

@@ -223,8 +223,8 @@ static int advise_on_space(struct mirror *mi, int err, struct msg *m)
 
 	if (err == ERR_NOSPACE &&
 	    kv_snap_find_id(mi->source, mi->site.next.source_id, &next, &ignored) == 0)
-		msg_add(m, ". Or delete files at the source, and run `paxfs snapshot rm --force %s`",
-			next.name);
+		msg_add(m, ". Or delete files at the source, wait a minute, and run "
+			   "`paxfs snapshot rm --force %s`", next.name);
 	return err;
 }
 

@@ -122,6 +122,14 @@ small_sites() { # small_sites MIB-OF-A MIB-OF-B
 	step
 }
 
+# The source deletes the data of a file in the background, so its next snapshot may still have all of it.
+step_as_advised() {
+	local name
+	name=$(sed -n 's/.*snapshot rm --force \(.*\).$/\1/p' "$T/refusal")
+	[ -z "$name" ] || at a snapshot rm --force "$name"
+	step 2>"$T/refusal"
+}
+
 test_a_full_standby() {
 	local before
 	small_sites 900 260
@@ -131,8 +139,7 @@ test_a_full_standby() {
 	mirror_is b ".latest == \"$before\" and (.error | test(\"full\"))"
 	[ "$(ls "$B/latest/")" = first ]
 	rm "$A/large"
-	at a snapshot rm --force "$(sed -n 's/.*snapshot rm --force \(.*\).$/\1/p' "$T/refusal")"
-	until_true 180 step
+	until_true 180 step_as_advised
 	standby_equals_source
 }
 

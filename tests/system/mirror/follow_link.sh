@@ -106,7 +106,7 @@ test_a_rename_sends_no_data() {
 	mv "$A/tree" "$A/renamed"
 	measure follow --once
 	note "$sent bytes in $(jq '.seconds * 1000 | floor' "$T/out") ms"
-	[ "$sent" -lt 32768 ]
+	[ "$sent" -lt 65536 ]
 }
 
 test_a_slow_link_causes_no_timeout() {

@@ -15,7 +15,7 @@
 #include "csi/controller/kube_object.h"
 
 #define TIMEOUT_S  30L
-#define STREAM_S   75L /* finds a connection that has died silently */
+#define STREAM_S   75L /* finds a hung server; keepalives find a dead machine sooner */
 #define TOKEN_SIZE 16384u
 #define ANSWER_MAX (256u << 20) /* bytes; a listed object has about 2 KiB */
 
@@ -155,6 +155,9 @@ int kube_stream_open(const struct kube_api *api, const char *path, struct kube_s
 		/* No stream inherits a dead connection from another. */
 		curl_easy_setopt(s->curl, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
 		curl_easy_setopt(s->curl, CURLOPT_FORBID_REUSE, 1L);
+		curl_easy_setopt(s->curl, CURLOPT_TCP_KEEPALIVE, 1L);
+		curl_easy_setopt(s->curl, CURLOPT_TCP_KEEPIDLE, 3L);
+		curl_easy_setopt(s->curl, CURLOPT_TCP_KEEPINTVL, 1L);
 		receive_into(s->curl, &s->text, STREAM_S);
 		if (curl_multi_add_handle(api->streams, s->curl) != CURLM_OK)
 			err = msg_set(m, ERR_NOMEM, "cannot start a request");

@@ -13,6 +13,8 @@
 
 #include "base/check.h"
 
+/* On a root whose group the driver has set: the group of an unfinished walk, or VOLUME_NO_GROUP. */
+#define NOTE_NAME   "trusted.csi.group"
 #define ACL_NAME    "system.posix_acl_access"
 #define ACL_VERSION 2u
 #define ACL_ENTRIES 511u /* the most that paxfs stores */
@@ -78,12 +80,17 @@ static int acl_read(int root, mode_t mode, struct root_acl *a)
 	return 0;
 }
 
-static int acl_write(int root, struct root_acl *a)
+/* @group gets the rights that @mode gives to groups, so no other entry gains or loses any. */
+static int acl_admit(int root, mode_t mode, gid_t group)
 {
+	struct root_acl a = {0};
 	char link[LINK_SIZE];
+	int error = acl_read(root, mode, &a);
 
-	(void)acl_put(a, ACL_MASK, UINT32_MAX, 7);
-	return setxattr(link_of(root, link), ACL_NAME, a, acl_bytes(a->count), 0) == 0 ? 0 : errno;
+	if (error || acl_put(&a, ACL_GROUP, group, mode >> 3))
+		return error;
+	(void)acl_put(&a, ACL_MASK, UINT32_MAX, mode >> 3);
+	return setxattr(link_of(root, link), ACL_NAME, &a, acl_bytes(a.count), 0) == 0 ? 0 : errno;
 }
 
 /* ---- changing the group ---- */
@@ -176,50 +183,75 @@ static int regroup_all(int root, gid_t group)
 	return error;
 }
 
+/* ---- the volume ---- */
+
+static int set_note(int root, gid_t group)
+{
+	uint32_t value = htole32(group);
+	char link[LINK_SIZE];
+
+	return setxattr(link_of(root, link), NOTE_NAME, &value, sizeof(value), 0) == 0 ? 0 : errno;
+}
+
 /* The set-group-id bit comes last, and says that the volume has had a group. */
 static int set_first_group(int root, mode_t mode, gid_t group)
 {
+	(void)set_note(root, VOLUME_NO_GROUP); /* a full volume may refuse it */
 	if (fchownat(root, ".", (uid_t)-1, group, 0) != 0 ||
 	    fchmodat(root, ".", (mode & ALLPERMS) | S_ISGID | S_IRWXG, 0) != 0)
 		return errno;
 	return 0;
 }
 
-static bool is_provisioned(const char *handle)
+static int change_group(int root, gid_t group)
 {
-	int len = 0;
+	struct stat st;
+	int error;
 
-	handle = basename(handle);
-	(void)sscanf(handle, "pvc-%*[0-9a-f-]%n", &len);
-	return len == 40 && !handle[len];
+	if (fstat(root, &st) != 0)
+		return errno;
+	error = set_note(root, group);
+	if (!error && st.st_gid != group) /* a pod of the former group may still run */
+		error = acl_admit(root, st.st_mode | S_IRWXG, st.st_gid);
+	if (!error)
+		error = regroup_all(root, group);
+	return error ? error : set_note(root, VOLUME_NO_GROUP);
 }
 
-int fs_group_apply(int root, const struct volume_request *r)
+/* A provisioned directory has the name of its PersistentVolume, which kubelet puts into @target. */
+static bool is_provisioned(const char *handle, const char *target)
 {
-	struct root_acl acl = {0}, with_new;
+	const char *name = strrchr(handle, '/');
+	int len = 0;
+
+	(void)sscanf(name, "/pvc-%*[0-9a-f-]%n", &len);
+	return len == 41 && !name[len] && strstr(target, name);
+}
+
+int fs_group_apply(int root, const struct volume_request *r, const char *target)
+{
+	bool noted, provisioned = is_provisioned(r->handle, target);
+	uint32_t note = VOLUME_NO_GROUP;
+	char link[LINK_SIZE];
 	struct stat st;
-	bool listed;
-	int error;
+	int error = 0;
 
 	CHECK(r->group != VOLUME_NO_GROUP);
 	if (fstat(root, &st) != 0)
 		return errno;
 	if (!(st.st_mode & S_ISGID))
 		return set_first_group(root, st.st_mode, r->group);
-	if (st.st_gid == r->group)
+	noted = getxattr(link_of(root, link), NOTE_NAME, &note, sizeof(note)) >= 0;
+	if (!noted && errno != ENODATA)
+		return errno;
+	if (!provisioned && !noted) /* its admin has chosen the group */
 		return 0;
-	error = acl_read(root, st.st_mode, &acl);
-	if (error)
-		return error;
-	with_new = acl;
-	listed = acl_put(&with_new, ACL_GROUP, r->group, 7);
-	if (!is_provisioned(r->handle)) /* people outside Kubernetes may rely on its groups */
-		return listed ? 0 : acl_write(root, &with_new);
-	/* Two groups that share a claim must not take its files from each other at every start. */
-	if (listed && r->mode == CSI__ACCESS_MODE__MODE__MULTI_NODE_MULTI_WRITER)
-		return 0;
-	(void)acl_put(&acl, ACL_GROUP, st.st_gid, 7);
-	(void)acl_put(&acl, ACL_GROUP_OBJ, UINT32_MAX, 7);
-	error = acl_write(root, &acl);
-	return error ? error : regroup_all(root, r->group);
+	if (!provisioned || r->mode == CSI__ACCESS_MODE__MODE__MULTI_NODE_MULTI_WRITER)
+		return st.st_gid == r->group ? 0 : acl_admit(root, st.st_mode, r->group);
+	/* A walk trusts each directory's group, so an unfinished one must end before the next begins. */
+	if (note != VOLUME_NO_GROUP) {
+		st.st_gid = le32toh(note);
+		error = change_group(root, st.st_gid);
+	}
+	return error || st.st_gid == r->group ? error : change_group(root, r->group);
 }

@@ -108,7 +108,8 @@ static bool is_mount_root(int dir, const char *path, struct statx *sx)
 	       (sx->stx_attributes & STATX_ATTR_MOUNT_ROOT);
 }
 
-static int prepare_root(struct grpc_call *call, const struct volume_request *r, int root, bool writes)
+static int prepare_root(struct grpc_call *call, const struct volume_request *r, int root,
+			const char *target, bool writes)
 {
 	struct statx sx;
 	bool seen = statx(root, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_NLINK, &sx) == 0;
@@ -120,7 +121,7 @@ static int prepare_root(struct grpc_call *call, const struct volume_request *r, 
 	if (!writes || r->group == VOLUME_NO_GROUP)
 		return 0;
 	call->awaited = "the volume's files to get the new fsGroup; the next call goes on";
-	errno = fs_group_apply(root, r);
+	errno = fs_group_apply(root, r, target);
 	return errno ? failed(call, "apply fsGroup to", r->handle) : 0;
 }
 
@@ -182,7 +183,7 @@ static int attach(struct grpc_call *call, const struct volume_request *r, int tr
 	if (!err)
 		err = reach_store(call);
 	if (!err)
-		err = prepare_root(call, r, tree, !(source_fs.f_flags & ST_RDONLY));
+		err = prepare_root(call, r, tree, target, !(source_fs.f_flags & ST_RDONLY));
 	if (!err)
 		err = staged_detach(target, &call->error);
 	if (!err && mkdir(target, 0) != 0 && errno != EEXIST)

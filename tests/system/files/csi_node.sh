@@ -224,20 +224,33 @@ test_fs_group() {
 
 test_a_changed_fs_group() {
 	local v=/pvc-0a1b2c3d-0000-4000-8000-000000000001
+	local own=${v#/} # kubelet names the PersistentVolume in a pod's path
 	mkdir "$MNT$v"
 	FS_GROUP=2000 publish v $v one
 	install -D -m 600 /dev/null "$MNT$v/d/e/f"
 	install -m 600 /dev/null "$T/outside"
 	ln -s "$T/outside" "$MNT$v/d/link"
 	mkfifo "$MNT$v/fifo"
-	FS_GROUP=2001 publish v $v two
-	as_user 2001 touch "$K"/pods/two/{new,d/e/new,d/e/f}
+	FS_GROUP=2001 publish v $v "$own.shared"
+	ACCESS_MODE=7 FS_GROUP=2002 publish v $v static
+	as_user 2001 touch "$K/pods/one/shared"
+	gives '2000 600' stat -c '%g %a' "$MNT$v/d/e/f"
+	ACCESS_MODE=7 FS_GROUP=2003 publish v $v "$own"
+	as_user 2003 touch "$K"/pods/one/{new,d/e/new,d/e/f}
 	as_user 2000 touch "$K/pods/one/still"
-	FS_GROUP=2000 publish v $v three
-	gives '2001 2775;2001 660;0 600' stat -c '%g %a' "$MNT$v"{,/d/e/f} "$T/outside"
-	ACCESS_MODE=7 FS_GROUP=2000 publish v $v four
-	gives '2000 664' stat -c '%g %a' "$MNT$v/d/e/new"
-	release v $v one two three four
+	gives '2003 2775;2003 660;0 600' stat -c '%g %a' "$MNT$v"{,/d/e/f} "$T/outside"
+	setfattr -n trusted.csi.group -v 0x07000000 "$MNT$v" # a change to group 7 was cut short
+	chgrp -R 7 "$MNT$v/d/e"
+	ACCESS_MODE=7 FS_GROUP=2003 publish v $v "$own.back"
+	gives 2003 stat -c %g "$MNT$v/d/e/f"
+	release v $v one static "$own"{,.shared,.back}
+}
+
+test_the_group_of_an_admin_stays() {
+	install -d -m 2770 -g 50 "$MNT/team"
+	ACCESS_MODE=7 FS_GROUP=2000 publish team /team one
+	exits 1 denied as_user 2000 touch "$K/pods/one/f"
+	release team /team one
 }
 
 test_ro_outlasts_a_remount() {

@@ -424,7 +424,8 @@ test_a_halted_node_is_lost() {
 	halt_for_a_fail_back
 	refuses 1 'paxfs rescue --dead 3' at a mirror promote --force --yes --timeout 2s
 	at a rescue --dead 3 --yes
-	force a
+	force a 2>"$T/said"
+	grep -z 'lacks all changes since.*only in the snapshot diverged' "$T/said"
 	file_is a first
 	file_is a unsent "$(diverged a)"
 }

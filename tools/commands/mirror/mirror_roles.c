@@ -234,8 +234,10 @@ static int confirm(const struct change *c)
 	const struct kv_site *s = &c->mirror.site;
 	uint64_t now_ns = env_wall_ns(fiber_env()), lag_ns = now_ns - u64_min(now_ns, s->base.time_ns);
 	struct msg then = moment(s->base.time_ns);
+	bool keeps_own = s->phase == MIRROR_OWN &&
+			 s->number == KV_CLUSTER_NUMBER(kv_client_layout(c->mirror.standby)->version);
 
-	if (s->state == KV_SITE_STANDBY && s->base.time_ns && s->phase != MIRROR_OWN)
+	if (s->state == KV_SITE_STANDBY && s->base.time_ns && !keeps_own)
 		fprintf(stderr, "This standby lacks all changes since %s (%s ago).\n", then.text,
 			top_duration((double)lag_ns / 1e9, (char[16]){0}));
 	else if (s->state == KV_SITE_STANDBY)
@@ -266,6 +268,7 @@ static int promote(struct change *c)
 {
 	struct mirror *mi = &c->mirror;
 	struct msg m = {""};
+	bool had_own = mi->site.phase == MIRROR_OWN;
 	int rc = get_ready(c), err;
 
 	if (rc != CLI_OK)
@@ -279,6 +282,9 @@ static int promote(struct change *c)
 		msg_add(&m, "; the store stays a standby: delete older steps, or add space");
 	if (err)
 		return cli_failure(c->session, err, &m);
+	if (had_own && mi->site.phase != MIRROR_OWN && mi->site.base.time_ns)
+		fputs("The fail-back had begun, so unsent changes of this store are only in the "
+		      "snapshot diverged-DATE.\n", stderr);
 	(void)mirror_service_remove(kv_client_layout(mi->standby)->cluster); /* it ends by itself */
 	return print_state(c, "This store is the source, and takes writes.");
 }

@@ -242,10 +242,9 @@ test_a_crash_while_no_name_resolves() {
 	node_up node4 -e "$(store_endpoints | sed 's/127.0.0.1/store/g')"
 	timeout 60 mkdir "$B/lives"
 	mkfifo "$T/silent"
-	mount --bind "$T/silent" /etc/hosts # now each lookup hangs
+	nsenter --mount --target "$(server_in node4 b)" mount --bind "$T/silent" /etc/hosts # now each lookup hangs
 	kill -KILL "$(server_in node4 b)"
 	timeout 60 mkdir -p "$B/still-lives"
-	umount -l /etc/hosts
 	umount -l /etc/hosts /etc/nsswitch.conf
 }
 # Stands for a thread of a killed server that the kernel holds: it keeps the connection open until an abort.

@@ -8,6 +8,7 @@
 #include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "net/address.h"
 #include "tools/cli/address_book.h"
 #include "tools/cli/cli.h"
 #include "tools/cli/host_names.h"
@@ -254,6 +255,17 @@ static char *find_endpoints(struct cli_session *s, const char **origin)
 	return found ? found : keyring_only_store(s->keyring);
 }
 
+/* Behind its numbers, a key file has the names that its maker knew. This machine need not know them. */
+static char *resolve_endpoints(const char *typed, bool of_key_file, struct msg *m)
+{
+	char first[ADDRESS_SIZE_MAX];
+	const char *rest = typed;
+
+	if (of_key_file && address_list_next(&rest, first) && address_is_numeric(first))
+		return host_names_resolve_briefly(typed);
+	return cli_resolve_list(typed, m);
+}
+
 static int find_store(struct cli_session *s)
 {
 	const char *origin = NULL;
@@ -262,7 +274,8 @@ static int find_store(struct cli_session *s)
 	struct msg m = {""};
 	int rc, err;
 
-	s->endpoints = typed ? cli_resolve_list(typed, &m) : NULL;
+	if (typed)
+		s->endpoints = resolve_endpoints(typed, !origin && s->keyring->file.endpoints[0], &m);
 	rc = own_node_lend(s, &typed, origin != NULL);
 	if (rc != CLI_OK) {
 		mem_free(typed);

@@ -45,7 +45,7 @@ static bool add_all(char **list, const char *more)
 	return grown;
 }
 
-/* Returns whether the name has a new address. */
+/* Returns whether the name has gained an address. The first answer of all is no news. */
 static bool remember(const char *name, const char *addresses)
 {
 	struct answer *a;
@@ -59,7 +59,7 @@ static bool remember(const char *name, const char *addresses)
 				     mem_must_strdup(names.numeric)};
 		names.answers = a;
 	}
-	is_news = add_all(&a->addresses, addresses);
+	is_news = a->addresses[0] && add_all(&a->addresses, addresses);
 	mem_free(a->addresses);
 	a->addresses = mem_must_strdup(addresses);
 	pthread_mutex_unlock(&names.lock);
@@ -91,7 +91,7 @@ static void start_if_due(void)
 	if (atomic_exchange(&names.running, true))
 		return;
 	named = mem_must_strdup(names.named);
-	if (thread_start("resolver", THREAD_SAME_SIGNALS, look_up_main, named, NULL) != 0) {
+	if (thread_start("resolver", THREAD_STACK_SIGNAL, look_up_main, named, NULL) != 0) {
 		mem_free(named);
 		names.running = false;
 	}

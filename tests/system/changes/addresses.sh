@@ -39,6 +39,9 @@ test_start() {
 	mkdir -p "$MNT"
 	with_key px mount "$MNT" -o timeout=60 3>&-
 	echo first >"$MNT/f"
+	: >"$T/hosts"
+	exits 0 '^first $' with_key px get f
+	name_all 1 2 3
 	all_ready 1 2 3
 }
 test_all_addresses_change_before_their_name() {

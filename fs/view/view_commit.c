@@ -512,6 +512,8 @@ static int send_commit(struct commit *k, struct fs_op *op, const struct fs_view_
 	if (err || op->m.cond_count + op->m.mut_count == 0)
 		return err;
 	err = fs__exec_within_quota(op, &k->l);
+	if (err == ERR_CANCELED && v->live->exclusive.is_lost)
+		return ERR_READ_ONLY;
 	if (err != ERR_CONDITION && err != ERR_ABSENT_RECORD)
 		return !err || had_no_effect(err) || op->m.mut_count == 0 ? err : ERR_OUTCOME;
 	(void)find_conflicts(v, &op->m, c, &(struct fs_view_report){0});

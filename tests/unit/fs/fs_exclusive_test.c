@@ -1,5 +1,6 @@
 /* One mount at a time owns a directory. */
 #include "tests/lib/lock_case.h"
+#include "tests/lib/view_case.h"
 
 static unsigned losses;
 
@@ -70,6 +71,20 @@ FSC_CASE(a_former_owner_gets_no_lock)
 	fs_file_close(f);
 }
 
+FSC_CASE(a_view_of_the_next_session_commits_nothing)
+{
+	struct view_case v;
+
+	fs_file_close(owned_file(m));
+	replace(m);
+	m->x->delay_ns = NS_PER_MS;
+	fsx_next_session(m);
+	vc_begin(&v, m);
+	fsc_mkdir(&v.in, ROOT, "late");
+	CHECK_ERR(vc_commit(&v), ERR_READ_ONLY);
+	CHECK_ERR(fsc_lookup(m, ROOT, "late"), ERR_NOT_FOUND);
+}
+
 struct rival {
 	struct fsx_mount *mount;
 	fs_ino dir;
@@ -133,6 +148,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(an_owner_keeps_others_out_in_each_session),
 	CHECK_TEST(a_former_owner_repeats_no_refused_write),
 	CHECK_TEST(a_former_owner_gets_no_lock),
+	CHECK_TEST(a_view_of_the_next_session_commits_nothing),
 	CHECK_TEST(one_wins_the_race_after_a_session),
 	CHECK_TEST(only_records_of_removed_directories_go),
 };

@@ -60,7 +60,7 @@ if [ "${1:-}" = --up ]; then
 	exit
 fi
 
-[ $# -gt 0 ] || set -- install manual pods restarts outages driver_cases controller_cases removal compose first_start chart
+[ $# -gt 0 ] || set -- install manual pods restarts outages access_modes driver_cases controller_cases removal compose first_start chart
 passed=0
 failed=0
 for name; do

@@ -38,6 +38,16 @@ static const char *link_of(int fd, char link[LINK_SIZE])
 	return link;
 }
 
+/* A full volume takes no new attribute. Its pod must start all the same, to delete files. */
+static int set_attribute(int root, const char *name, const void *value, size_t size)
+{
+	char link[LINK_SIZE];
+
+	if (setxattr(link_of(root, link), name, value, size, 0) == 0)
+		return 0;
+	return errno == EDQUOT || errno == ENOSPC ? 0 : errno;
+}
+
 /* ---- the root's ACL ---- */
 
 /* Returns whether the entry was there. */
@@ -84,13 +94,12 @@ static int acl_read(int root, mode_t mode, struct root_acl *a)
 static int acl_admit(int root, mode_t mode, gid_t group)
 {
 	struct root_acl a = {0};
-	char link[LINK_SIZE];
 	int error = acl_read(root, mode, &a);
 
 	if (error || acl_put(&a, ACL_GROUP, group, mode >> 3))
 		return error;
 	(void)acl_put(&a, ACL_MASK, UINT32_MAX, mode >> 3);
-	return setxattr(link_of(root, link), ACL_NAME, &a, acl_bytes(a.count), 0) == 0 ? 0 : errno;
+	return set_attribute(root, ACL_NAME, &a, acl_bytes(a.count));
 }
 
 /* ---- changing the group ---- */
@@ -188,15 +197,17 @@ static int regroup_all(int root, gid_t group)
 static int set_note(int root, gid_t group)
 {
 	uint32_t value = htole32(group);
-	char link[LINK_SIZE];
 
-	return setxattr(link_of(root, link), NOTE_NAME, &value, sizeof(value), 0) == 0 ? 0 : errno;
+	return set_attribute(root, NOTE_NAME, &value, sizeof(value));
 }
 
 /* The set-group-id bit comes last, and says that the volume has had a group. */
 static int set_first_group(int root, mode_t mode, gid_t group)
 {
-	(void)set_note(root, VOLUME_NO_GROUP); /* a full volume may refuse it */
+	int error = set_note(root, VOLUME_NO_GROUP);
+
+	if (error)
+		return error;
 	if (fchownat(root, ".", (uid_t)-1, group, 0) != 0 ||
 	    fchmodat(root, ".", (mode & ALLPERMS) | S_ISGID | S_IRWXG, 0) != 0)
 		return errno;

@@ -246,6 +246,14 @@ test_a_changed_fs_group() {
 	release v $v one static "$own"{,.shared,.back}
 }
 
+test_a_full_volume_keeps_no_pod_back() {
+	ask volume create /full --quota 4K
+	FS_GROUP=2000 publish full /full one
+	until_true 60 exits 1 'quota exceeded' dd if=/dev/urandom of="$K/pods/one/f" bs=8K count=1 oflag=append conv=notrunc
+	FS_GROUP=2001 publish full /full two
+	release full /full one two
+}
+
 test_the_group_of_an_admin_stays() {
 	install -d -m 2770 -g 50 "$MNT/team"
 	ACCESS_MODE=7 FS_GROUP=2000 publish team /team one

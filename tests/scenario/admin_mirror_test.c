@@ -271,10 +271,11 @@ static struct mirror_verify verify(void)
 
 static void find_and_mend_differences(void)
 {
+	const struct moment good = {{[0] = 4, [1] = 1, [4] = 2, [SLOTS - 1] = 1}};
 	const struct moment bad = {{[0] = 9, [2] = 1, [4] = 2}};
 	struct mirror mi = new_mirror();
 
-	now = (struct moment){{[0] = 4, [1] = 1, [4] = 2, [SLOTS - 1] = 1}};
+	now = good;
 	write_changes(source, &(struct moment){{0}}, &now);
 	(void)catch_up();
 	CHECK_U64_EQ(verify().keys, 3);

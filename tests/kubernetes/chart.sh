@@ -135,6 +135,7 @@ test_a_second_install_finds_data_and_keys() {
 	delete_pods --all
 	typed 'Uninstall'
 	soon prints '' driver get pods -o name
+	fails 'has a store already' helm install paxfs $CHART --set image=$IMAGE,namespace=other
 	STEPS='2 3' typed 'Install'
 	soon are_ready 4
 	prints "$(</run/identity)" identity
@@ -158,4 +159,11 @@ test_the_secrets_and_the_first_disk_are_lost() {
 has_logged() { driver logs "$1" | grep -- "$2"; }
 
 test_the_store_is_clean() { soon paxfs fsck; }
+
+test_retained_disks_prevent_a_new_store() {
+	clear_all
+	helm uninstall paxfs
+	driver delete --timeout ${WAIT_S}s pvc,secrets --all
+	soon fails 'a disk of an earlier store' helm install paxfs $CHART --set image=$IMAGE --dry-run=server
+}
 run_tests

@@ -18,7 +18,7 @@ test_removal() {
 
 test_the_chart_takes_over_with_the_outside_store() {
 	typed 'Make the Secrets'
-	fails 'exists and cannot be imported' helm install paxfs packaging/helm/paxfs --set image=$IMAGE
+	fails 'belongs to an earlier store' helm install paxfs packaging/helm/paxfs --set image=$IMAGE
 	typed 'Install with Helm'
 	prints '' driver get statefulsets,pvc -o name
 	pod again node2 kept grep text /data/file

@@ -1,9 +1,13 @@
 {{- $namespace := .Values.namespace }}
 {{- $store := .Values.store }}
 {{- $disks := 0 }}
-{{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items }}
+{{- range (lookup "v1" "PersistentVolumeClaim" "" "").items }}
 {{- if and (regexMatch "^data-store-[0-9]+$" .metadata.name) (not .metadata.deletionTimestamp) }}
+{{- if eq .metadata.namespace $namespace }}
 {{- $disks = trimPrefix "data-store-" .metadata.name | atoi | add1 | max $disks }}
+{{- else if or (lookup "v1" "Secret" .metadata.namespace "admin-key") (lookup "v1" "ConfigMap" .metadata.namespace "addresses") }}
+{{- fail (printf "this cluster has a store already: add --set namespace=%s" .metadata.namespace) }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- if $store.outside }}
@@ -11,6 +15,16 @@
 {{- fail (printf "the namespace %s has the disks of a store: omit store.outside, or choose another namespace" $namespace) }}
 {{- end }}
 {{- else }}
+{{- if not $disks }}
+{{- range (lookup "v1" "PersistentVolume" "" "").items }}
+{{- $claim := dig "spec" "claimRef" dict . }}
+{{- if eq (dig "spec" "csi" "driver" "" .) "paxfs.csi" }}
+{{- fail (printf "the PersistentVolume %s belongs to an earlier store: name that store in store.outside, restore the claims of its disks, or delete its volumes" .metadata.name) }}
+{{- else if and (eq .status.phase "Released") (eq (get $claim "namespace") $namespace) (hasPrefix "data-store-" (get $claim "name")) }}
+{{- fail (printf "the PersistentVolume %s is a disk of an earlier store: bind it to a new claim %s, or delete it" .metadata.name $claim.name) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- $servers := $store.servers | int | default (max 3 $disks) | int }}
 {{- if lt $servers 3 }}
 {{- fail "store.servers must be at least 3" }}

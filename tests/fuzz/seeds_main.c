@@ -474,7 +474,8 @@ static void manifests(void)
 	backup__put_head(&b, BACKUP_FORMAT,
 			 &(struct backup_head){.id = 2, .base = 1, .sequence = 1, .entries = 5});
 	for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
-		backup__put_entry(&b, BACKUP_FORMAT, &all[i], (struct backup_place){1, 0, 0, true});
+		backup__put_entry(&b, BACKUP_FORMAT, &all[i],
+				  &(struct backup_contents){.place = {1, 0, 0, true}});
 	seed("manifest", -1, &b);
 }
 

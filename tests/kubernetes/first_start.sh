@@ -100,10 +100,12 @@ test_a_kill_after_each_step() {
 }
 
 test_servers_with_data_need_no_api_server() {
-	local n
 	stop 1 2 3
 	mv $ACCOUNT/token "$T/token"
-	for n in 1 2 3; do start $n; done
+	start 1
+	start 2
+	soon is_ready 1
+	start 3
 	are_one_store 1 2 3
 	stop 1 2 3
 	mv "$T/token" $ACCOUNT/token
@@ -140,6 +142,19 @@ test_a_majority_makes_the_secrets_again() {
 	are_one_store 1 2 3
 	prints text with mount-key get /file
 	prints '[2,3,4]' jq -c '[.nodes[].id]' < <(with admin-key nodes -o json)
+}
+
+test_two_empty_disks_wait_for_a_rescue() {
+	local dead
+	dead=$(with admin-key nodes -o json | jq -r '[.nodes[] | select(.label != "server=s3").id] | join(",")')
+	wipe 1 2
+	start 1
+	start 2
+	refuses 1 'paxfs-store: .*waiting'
+	fails '' is_ready 3
+	PAXFS_KEY_FILE=$T/s/3/disk/node/key paxfs rescue --dead "$dead" --yes
+	are_one_store 1 2 3
+	prints text with mount-key get /file
 }
 
 # A pod that was deleted by force may still run beside its successor.

@@ -19,7 +19,7 @@ soon() { # like until_true, but kubectl is too heavy to run more often
 		pass_seconds 1
 	done
 }
-explain() { kubectl events -A --types Warning | tail -n 6 && { driver logs --prefix --tail 4 -l app || true; }; }
+explain() { kubectl events -A --types Warning | tail -n 6 && { driver logs --prefix --tail 4 -l app | sort -k 2 | tail -n 14 || true; }; }
 awaits() { kubectl wait --timeout ${WAIT_S}s --for "$@" || ! explain; }
 prints() { # prints TEXT COMMAND...
 	local got

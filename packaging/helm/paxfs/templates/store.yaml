@@ -122,7 +122,8 @@ spec:
             - {name: PAXFS_KEY_FILE, value: /data/node/key}
           readinessProbe:
             exec: {command: [paxfs-store, ready]}
-            periodSeconds: 5
+            periodSeconds: 10
+            failureThreshold: 2
             timeoutSeconds: 15
           resources: {{ toJson $store.resources }}
           # It runs as root, who owns a new disk. An fsGroup would open the key file to that group.

@@ -67,10 +67,13 @@ starts() { # as `serve 1`, but the node may refuse
 	remember n1 $!
 	until_true 60 has_decided && [ -s "$T/ready" ]
 }
+# A node that meets the damage at its start writes BROKEN only when its turn has come.
+# shellcheck disable=SC2317 # called by is_sound
+awaits_rebuild() { [[ $(grep -E 'without compaction|rebuilt the engine' "$LOG" | tail -n 1) = *compaction* ]]; }
 # shellcheck disable=SC2317 # called by soon
 is_sound() {
 	px status -t 2 && timeout 60 "$PAXFS" scrub --wait >"$T/scrub" && ! grep 'the copy' "$T/scrub" &&
-		[ ! -e "$DIR/engine.damaged" ] && [ ! -e "$DIR/engine/BROKEN" ]
+		! awaits_rebuild && [ ! -e "$DIR/engine.damaged" ] && [ ! -e "$DIR/engine/BROKEN" ]
 }
 restarts_unharmed() {
 	local lines
@@ -78,7 +81,7 @@ restarts_unharmed() {
 	lines=$(wc -l <"$LOG")
 	starts
 	"$PROG/replicasame" "$EP" 60
-	if tail -n +$((lines + 1)) "$LOG" | grep -E 'damaged|rebuil'; then die "the damage has stayed"; fi
+	if tail -n +$((lines + 1)) "$LOG" | grep -E 'damaged|rebuil|without compaction'; then die "the damage has stayed"; fi
 }
 
 try_damage() { # try_damage STATE KIND WAY

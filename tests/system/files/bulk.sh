@@ -62,7 +62,7 @@ test_the_leader_is_killed() {
 	local leader
 	leader=$(leader_of 1)
 	beside_copies node_kill "$leader"
-	has_workers $((leader % 3 + 1))
+	has_workers "$(leader_of 1)" # a follower may get its blocks in pieces too small for a worker
 	serve "$leader" --id "$leader"
 	soon all_serving
 }

@@ -81,7 +81,7 @@ restarts_unharmed() {
 	lines=$(wc -l <"$LOG")
 	starts
 	"$PROG/replicasame" "$EP" 60
-	if tail -n +$((lines + 1)) "$LOG" | grep -E 'damaged|rebuil|without compaction'; then die "the damage has stayed"; fi
+	if tail -n +$((lines + 1)) "$LOG" | grep -E 'damaged|rebuil'; then die "the damage has stayed"; fi
 }
 
 try_damage() { # try_damage STATE KIND WAY

@@ -287,7 +287,7 @@ SYSUSERS := $(PREFIX)/lib/sysusers.d/paxfs.conf
 MAN := $(PREFIX)/share/man
 MONITORING := $(PREFIX)/share/paxfs
 DOC := $(PREFIX)/share/doc/paxfs
-MANUAL := $(notdir $(wildcard docs/*.md docs/*.png))
+MANUAL := $(patsubst docs/%,%,$(filter-out docs/internals/% docs/site/%,$(wildcard docs/*.md docs/*/*)))
 MAN_PAGES := $(notdir $(wildcard man/*.[1-8]))
 SYSTEMD := $(wildcard packaging/init/*.service packaging/init/*.target)
 LOGROTATE := $(wildcard packaging/init/paxfs.logrotate)
@@ -313,8 +313,9 @@ install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage; LIBDIR=di
 	install -D -m 755 packaging/init/paxfs-generator $(DESTDIR)$(GENERATOR)
 	install -D -m 644 packaging/init/paxfs.needrestart $(DESTDIR)$(NEEDRESTART)
 	$(if $(LOGROTATE),install -D -m 644 $(LOGROTATE) $(DESTDIR)$(ETC)/logrotate.d/paxfs)
-	rm -f $(addprefix $(DESTDIR)$(DOC)/,$(notdir $(wildcard docs/internals/*.md))) # 0.2.0-dev installed them
-	install -D -m 644 -t $(DESTDIR)$(DOC) $(addprefix docs/,$(MANUAL))
+	rm -f $(DESTDIR)$(DOC)/*.md $(DESTDIR)$(DOC)/console.png # older versions had no folders
+	cd docs && for page in $(MANUAL); do to=$(abspath $(DESTDIR)$(DOC))/$$page; \
+		install -D -m 644 $$page $$to && { [ ! -L $$page ] || cp -P --remove-destination $$page $$to; } || exit; done
 	install -D -m 644 -t $(DESTDIR)$(MONITORING) packaging/monitoring/*.json
 	sed 's|See docs/|See $(DOC)/|' packaging/monitoring/alerts.yml | \
 		install -m 644 /dev/stdin $(DESTDIR)$(MONITORING)/alerts.yml
@@ -343,11 +344,18 @@ uninstall: ## Remove what install and install-csi put there
 	rm -f $(addprefix $(DESTDIR)$(UNITS)/,$(notdir $(SYSTEMD))) $(DESTDIR)$(ETC)/logrotate.d/paxfs
 	rm -f $(addprefix $(DESTDIR)$(DOC)/,$(MANUAL)) \
 		$(addprefix $(DESTDIR)$(MONITORING)/,alerts.yml $(notdir $(wildcard packaging/monitoring/*.json)))
-	rmdir $(addprefix $(DESTDIR),$(DOC) $(MONITORING) $(EXAMPLES) $(dir $(EXAMPLES))) 2>/dev/null || true
+	rmdir $(addprefix $(DESTDIR),$(DOC)/*/ $(DOC) $(MONITORING) $(EXAMPLES) $(dir $(EXAMPLES))) 2>/dev/null || true
 
 DEB_DIR ?= .
 deb: all ## Build the Debian packages paxfs, libpaxfs1 and libpaxfs-dev in DEB_DIR=.
 	@packaging/deb.sh $(VERSION) $(DEB_DIR) $(MAKE) --no-print-directory BUILD=$(BUILD) PREFIX=/usr install
+
+.PHONY: docs
+docs: ## Build the manual as a searchable site in build/site; fails on a broken link
+	@command -v mkdocs >/dev/null || { echo "mkdocs is missing: run sudo make deps" >&2; exit 1; }
+	@tests/lint/links.sh
+	@PYTHONDONTWRITEBYTECODE=1 mkdocs build --strict -f docs/site/mkdocs.yml -d $(abspath $(BUILD))/site
+	@echo "To read and search it: python3 -m http.server -b 127.0.0.1 -d $(BUILD)/site"
 
 .PHONY: clean help
 clean: ## Remove the build directories, if they are build* in this tree

@@ -20,7 +20,7 @@ packages_test=(
 	clang libclang-rt-dev clang-tidy cppcheck lintian tmux
 	libcunit1-dev shellcheck spin sqlite3 jq acl attr libcap2-bin rsync iproute2 procps faketime strace
 	chromium chromium-driver libarchive-tools zstd systemd-container
-	curl prometheus e2fsprogs xfsprogs btrfs-progs time
+	curl prometheus e2fsprogs xfsprogs btrfs-progs time mkdocs
 )
 packages_full=(nfs-ganesha nfs-ganesha-vfs rpcbind libnfs-utils samba samba-vfs-modules smbclient postgresql)
 

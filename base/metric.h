@@ -1,4 +1,4 @@
-/* Metrics (docs/monitoring.md). Each layer counts in plain fields of its own. A scrape puts them into a
+/* Metrics. Each layer counts in plain fields of its own. A scrape puts them into a
  * struct metrics, which orders and prints them. */
 #ifndef PAXFS_BASE_METRIC_H
 #define PAXFS_BASE_METRIC_H

@@ -1,5 +1,5 @@
 /* Every metric: its name without `paxfs_` and `_total`, its type, up to two labels, and its help.
- * Released names stay. A new one also goes into docs/monitoring.md and the tests' metrics.list. */
+ * Released names stay. A new one also goes into docs/reference/metrics.md and metrics.list. */
 #ifndef PAXFS_BASE_METRIC_NAMES_H
 #define PAXFS_BASE_METRIC_NAMES_H
 

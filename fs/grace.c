@@ -1,4 +1,4 @@
-/* Grace for small files (docs/volumes.md). A database that restarts deletes its lock and cache
+/* Grace for small files (docs/use/databases.md). A database that restarts deletes its lock and cache
  * files, and makes them again. On a local disk it gets their blocks back. But a full volume lies
  * above its quota, and a full store frees space late. */
 #include "base/u64.h"

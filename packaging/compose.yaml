@@ -1,4 +1,4 @@
-# Three servers of a closed store on one machine (docs/containers.md). IMAGE names the image of `make image`.
+# Three servers of a closed store on one machine (docs/connect/containers.md). IMAGE names the image of `make image`.
 x-server: &server
   image: ${IMAGE:?name the image in the file .env}
   command: [paxfs-store, run]

@@ -265,7 +265,7 @@ int rescue__roll_call(struct kv_rescue *r, struct msg *m)
 	if (!err && r->survivor_count == 0)
 		return msg_set(m, ERR_UNREACHABLE,
 			       "no survivor answers at %s: start the survivors. If they have missed a "
-			       "change of keys, see \"Keys and credentials\" in docs/rescue.md",
+			       "change of keys, see docs/recover/lost-majority.md#keys-and-credentials",
 			       r->cfg.endpoints);
 	for (uint32_t id = 0; !err && id < NODES_MAX; id++)
 		err = check_node(r, id, m);

@@ -12,7 +12,7 @@ groups:
           summary: "{{ $value }} groups of {{ $labels.job }} have no leader, so calls on their files wait"
           description: >-
             Run `paxfs nodes`, and start the nodes that are down. If their disks are lost, run `paxfs rescue`.
-            See docs/troubleshooting.md#lost-majority
+            See docs/recover/troubleshooting.md#lost-majority
 
       - alert: PaxfsCopiesMissing
         expr: count by (job) (paxfs_group_members_up < paxfs_group_members)
@@ -22,7 +22,7 @@ groups:
           summary: "{{ $value }} groups of {{ $labels.job }} lack a copy; with 2 of 3, the next failure stops them"
           description: >-
             Run `paxfs nodes`, and start the node that is down. If its disk is lost, run `paxfs nodes replace`.
-            See docs/troubleshooting.md#lost-majority
+            See docs/recover/troubleshooting.md#lost-majority
 
       - alert: PaxfsProcessDown
         expr: up == 0 and on (job, instance) last_over_time(paxfs_build_info[1d])
@@ -32,7 +32,7 @@ groups:
           summary: "{{ $labels.instance }} does not answer Prometheus"
           description: >-
             Run `paxfs health`. Read the log of the node or mount, and start it again.
-            See docs/troubleshooting.md#stuck
+            See docs/recover/troubleshooting.md#stuck
 
       - alert: PaxfsDiskFullInADay
         expr: predict_linear(paxfs_disk_free_bytes[3h], 24 * 3600) < 0
@@ -42,7 +42,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} will be full within a day"
           description: >-
             Run `paxfs top` to find the writer. Delete files, enlarge the disk, or add a node.
-            See docs/troubleshooting.md#full
+            See docs/recover/full-disk.md
 
       - alert: PaxfsDiskNearlyFull
         expr: |
@@ -54,7 +54,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B free"
           description: >-
             Run `paxfs health`. Delete files or snapshots, enlarge the disk, or add nodes.
-            See docs/troubleshooting.md#full
+            See docs/recover/full-disk.md
 
       - alert: PaxfsDiskFull
         expr: |
@@ -66,7 +66,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B left"
           description: >-
             Run `paxfs health`: it names the snapshots that hold space. Delete files or enlarge the disk now.
-            See docs/troubleshooting.md#full
+            See docs/recover/full-disk.md
 
       - alert: PaxfsDiskExhausted
         expr: paxfs_disk_exhausted == 1
@@ -76,7 +76,7 @@ groups:
           summary: "{{ $labels.instance }} counts as down, because its disk is full"
           description: >-
             Run `paxfs health`. Free space on that disk outside the store, or enlarge the disk.
-            See docs/troubleshooting.md#full
+            See docs/recover/full-disk.md
 
       - alert: PaxfsDataDiskShort
         expr: paxfs_data_disk_short == 1
@@ -86,7 +86,7 @@ groups:
           summary: "The --data disk of {{ $labels.instance }} limits what its --blocks disk takes"
           description: >-
             Run `paxfs health`. Delete small files, or enlarge the --data disk.
-            See docs/hard-disks.md#when-a-disk-fails
+            See docs/deploy/hard-disks.md#when-a-disk-fails
 
       - alert: PaxfsBlocksDiskStalls
         expr: paxfs_blocks_disk_stall_seconds > 5
@@ -96,7 +96,7 @@ groups:
           summary: "{{ $labels.instance }} has waited {{ $value | humanizeDuration }} for its --blocks disk"
           description: >-
             Check the kernel's log. If the disk fails, stop the node, and run `paxfs nodes replace`.
-            See docs/hard-disks.md#when-a-disk-fails
+            See docs/deploy/hard-disks.md#when-a-disk-fails
 
       - alert: PaxfsSyncSlow
         expr: |
@@ -108,7 +108,7 @@ groups:
           summary: "{{ $labels.instance }} needs {{ $value | humanizeDuration }} to sync its log"
           description: >-
             Check the kernel's log, and look for other users of the disk. If the disk fails, run `paxfs nodes drain`.
-            See docs/troubleshooting.md#one-bad-disk
+            See docs/recover/troubleshooting.md#one-bad-disk
 
       - alert: PaxfsChecksumFailures
         expr: increase(paxfs_checksum_failures_total{part=~"log|engine"}[1h]) > 0
@@ -117,7 +117,7 @@ groups:
           summary: "{{ $labels.instance }} has read damaged data from its {{ $labels.part }}"
           description: >-
             The node repairs its engine by itself. Read its log. If the disk fails, run `paxfs nodes drain`.
-            See docs/troubleshooting.md#one-bad-disk
+            See docs/recover/troubleshooting.md#one-bad-disk
 
       - alert: PaxfsRepairStuck
         expr: paxfs_replicas_damaged > 0
@@ -127,7 +127,7 @@ groups:
           summary: "{{ $labels.instance }} has had a damaged copy for 30 minutes"
           description: >-
             Run `paxfs nodes`: it says what the repair waits for.
-            See docs/scrubbing.md#repair-of-damaged-copies
+            See docs/recover/damaged-data.md#repair-of-damaged-copies
 
       - alert: PaxfsScrubFinding
         expr: max by (job) (paxfs_group_scrub_damaged) > 0 or sum by (job) (increase(paxfs_scrub_findings_total[1d])) > 0
@@ -136,7 +136,7 @@ groups:
           summary: "A scrub has found a damaged copy"
           description: >-
             Run `paxfs scrub --status`: it names the node, and says whether the copy is repaired. Check that node's disk.
-            See docs/scrubbing.md#scrubbing
+            See docs/recover/damaged-data.md#scrubbing
 
       - alert: PaxfsScrubOverdue
         expr: >-
@@ -148,7 +148,7 @@ groups:
           summary: "No scrub has checked all copies for {{ $value | humanizeDuration }}"
           description: >-
             Start all nodes, and run `paxfs scrub --wait`. If scrubs take too long, raise the nodes' --scrub-rate.
-            See docs/scrubbing.md#scrubbing
+            See docs/recover/damaged-data.md#scrubbing
 
       - alert: PaxfsSnapshotScheduleFailing
         expr: max by (job) (max_over_time(paxfs_store_snapshots_failing[2m])) > 0
@@ -158,7 +158,7 @@ groups:
           summary: "{{ $labels.job }} has failed to take a scheduled snapshot"
           description: >-
             Run `paxfs snapshot ls` to see why, and `paxfs health` to find the group that does not serve.
-            See docs/troubleshooting.md#failed-schedule
+            See docs/recover/troubleshooting.md#failed-schedule
 
       - alert: PaxfsVolumeNearQuota
         expr: |
@@ -170,7 +170,7 @@ groups:
           summary: "Volume {{ $labels.volume }} of {{ $labels.job }} has used {{ $value | humanizePercentage }} of its quota"
           description: >-
             Run `paxfs volume ls` to see its path. Delete files there, or raise the quota with `paxfs volume set`.
-            See docs/volumes.md#when-a-volume-is-full
+            See docs/use/volumes.md#when-a-volume-is-full
 
       - alert: PaxfsSnapshotBroken
         expr: max by (job) (paxfs_store_snapshots{state="broken"}) > 0
@@ -179,7 +179,7 @@ groups:
           summary: "A rescue has broken {{ $value }} snapshots of {{ $labels.job }}"
           description: >-
             Run `paxfs snapshot ls`, delete the broken ones with `paxfs snapshot rm`, and take a new one.
-            See docs/troubleshooting.md#broken-snapshot
+            See docs/recover/troubleshooting.md#broken-snapshot
 
       - alert: PaxfsBackupOld
         expr: min by (job) (last_over_time(paxfs_store_backup_age_seconds[2m])) > 2 * 24 * 3600
@@ -188,7 +188,7 @@ groups:
           summary: "The last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
           description: >-
             Run `paxfs backup`, and read the log of the job that should have run it.
-            See docs/snapshots.md#how-do-i-back-up-every-night
+            See docs/operate/backups.md
 
       - alert: PaxfsMirrorLagging
         expr: >-
@@ -200,7 +200,7 @@ groups:
           summary: "{{ $labels.job }}: standby {{ $labels.standby }} is {{ $value | humanizeDuration }} behind"
           description: >-
             Run `paxfs mirror` at the standby's site to see the last error, and check that its service runs.
-            See docs/second-site.md#watch-the-lag
+            See docs/operate/second-site.md#watch-the-lag
 
       - alert: PaxfsClockOff
         expr: max by (job) (abs(paxfs_clock_offset_seconds)) > 1
@@ -210,7 +210,7 @@ groups:
           summary: "The clocks of {{ $labels.job }} differ by {{ $value | humanizeDuration }}, so file times may be wrong"
           description: >-
             Run `paxfs health` to find the node, and repair NTP on its machine.
-            See docs/troubleshooting.md#clock
+            See docs/recover/troubleshooting.md#clock
 
       - alert: PaxfsTransactionsInDoubt
         expr: max by (job, group) (paxfs_transaction_doubt_seconds) > 30
@@ -220,7 +220,7 @@ groups:
           summary: "A transaction has held locks in group {{ $labels.group }} for {{ $value | humanizeDuration }}"
           description: >-
             Run `paxfs status`, and bring back the group that does not serve. `paxfs slow` shows who waits.
-            See docs/troubleshooting.md#stuck
+            See docs/recover/troubleshooting.md#stuck
 
       - alert: PaxfsShardMoveStuck
         expr: max by (job) (paxfs_shard_move_stall_seconds) > 60
@@ -230,7 +230,7 @@ groups:
           summary: "A shard's move in {{ $labels.job }} has made no progress for {{ $value | humanizeDuration }}"
           description: >-
             Run `paxfs shards` to see the move and what it waits for, and bring back the group that does not serve.
-            See docs/troubleshooting.md#stuck-move
+            See docs/recover/troubleshooting.md#stuck-move
 
       - alert: PaxfsVersionMix
         expr: |
@@ -242,7 +242,7 @@ groups:
           summary: "The nodes of {{ $labels.job }} run {{ $value }} versions of paxfs"
           description: >-
             Run `paxfs upgrade` to list them, and restart the older nodes one by one with the new version.
-            See docs/upgrading.md#rolling-upgrade
+            See docs/operate/upgrading.md#rolling-upgrade
 
       - alert: PaxfsLeaderFlapping
         expr: |
@@ -254,7 +254,7 @@ groups:
           summary: "The groups of {{ $labels.job }} keep losing their leaders"
           description: >-
             Run `paxfs health`. Look for a node that restarts, swaps or loses packets, and drain it.
-            See docs/troubleshooting.md#flapping-leader
+            See docs/recover/troubleshooting.md#flapping-leader
 
       - alert: PaxfsLagging
         expr: |
@@ -265,7 +265,7 @@ groups:
           summary: "Node {{ $labels.peer }} of {{ $labels.job }} is {{ $value }} log entries behind"
           description: >-
             Run `paxfs status` to see why. Check the node's disk and network.
-            See docs/troubleshooting.md#lagging
+            See docs/recover/troubleshooting.md#lagging
 
       - alert: PaxfsCallsSlow
         expr: |
@@ -277,7 +277,7 @@ groups:
           summary: "File system calls on {{ $labels.instance }} take up to {{ $value | humanizeDuration }}"
           description: >-
             Run `paxfs slow` to see where they wait, and `paxfs top` to see who causes the load.
-            See docs/troubleshooting.md#slow
+            See docs/recover/troubleshooting.md#slow
 
       - alert: PaxfsChangesLost
         expr: max by (job) (paxfs_mounts_with_lost_changes) > 0
@@ -286,7 +286,7 @@ groups:
           summary: "A mount of {{ $labels.job }} has dropped changes that programs had made"
           description: >-
             Run `paxfs health` and `paxfs clients` to find the mount. Its log names the files.
-            See docs/troubleshooting.md#lost-changes
+            See docs/recover/troubleshooting.md#lost-changes
 
       - alert: PaxfsSessionLost
         expr: increase(paxfs_client_sessions_lost_total[15m]) > 0
@@ -295,4 +295,4 @@ groups:
           summary: "The mount {{ $labels.instance }} has lost its session, and its locks with it"
           description: >-
             Read the mount's log, and restart the programs that held locks. Run `paxfs clients` to see silent mounts.
-            See docs/troubleshooting.md#one-bad-mount
+            See docs/recover/troubleshooting.md#one-bad-mount

@@ -1,9 +1,9 @@
 #!/bin/bash
-# Runs docs/containers.md. Podman gets a network of its own, so that its firewall rules spare the cluster.
+# Runs docs/connect/containers.md. Podman gets a network of its own, so that its firewall rules spare the cluster.
 [ "${OWN_NETWORK:-}" ] || OWN_NETWORK=1 exec unshare --net --mount bash "$0"
 # shellcheck source=tests/kubernetes/kube_lib.sh
 . "$(dirname "$0")/kube_lib.sh"
-PAGE=docs/containers.md
+PAGE=docs/connect/containers.md
 HOME_DIR=/srv/paxfs
 export CONTAINERS_CONF=$T/containers.conf PYTHONPATH=/tools/debian/usr/lib/python3/dist-packages PATH=$PATH:$T/bin
 export DISABLE_HC_SYSTEMD=true

@@ -10,7 +10,7 @@ unset PAXFS_KEY_DIR # all files share one store, and root's key for it
 export PAXFS_ENDPOINTS=10.0.0.1,10.0.0.2,10.0.0.3
 IMAGE=registry.example:5000/paxfs-csi:1
 WAIT_S=180
-PAGE=docs/kubernetes.md
+PAGE=docs/connect/kubernetes.md
 
 soon() { # like until_true, but kubectl is too heavy to run more often
 	local end=$((SECONDS + WAIT_S))
@@ -49,7 +49,7 @@ path_of() { kubectl get pvc "$1" -o 'jsonpath=/kubernetes/{.spec.volumeName}'; }
 
 # The chart's store, through the manual's function.
 use_chart() {
-	eval "$(sed -n 's/^ *\$ \(paxfs() .*\)/\1/p' docs/kubernetes.md)"
+	eval "$(sed -n 's/^ *\$ \(paxfs() .*\)/\1/p' docs/connect/kubernetes.md)"
 	export -f paxfs
 }
 add_disk() { # add_disk NODE: a local volume of the default class

@@ -1,5 +1,5 @@
 #!/bin/bash
-# The examples of docs/kubernetes.md, as typed.
+# The examples of docs/connect/kubernetes.md, as typed.
 # shellcheck source=tests/kubernetes/kube_lib.sh
 . "$(dirname "$0")/kube_lib.sh"
 
@@ -7,7 +7,7 @@ size_in_app() { kubectl exec app -- df -Pk /data | awk 'END { print $2 }'; }
 
 test_each_section_with_commands_has_a_test() {
 	local heading
-	awk 'sub(/^##+ /, "") { heading = $0 } /^    / { print heading }' docs/kubernetes.md | uniq | while read -r heading; do
+	awk 'sub(/^##+ /, "") { heading = $0 } /^    / { print heading }' docs/connect/kubernetes.md | uniq | while read -r heading; do
 		grep -q "typed '$heading'" tests/kubernetes/*.sh || die "no test types \"$heading\""
 	done
 }

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Each link in Markdown, and each page of docs/ that another file names, leads to a file and a heading that
-# exist. The pages directly in docs/ are installed alone, so they link only to each other.
+# exist. The manual (docs/ without internals/) is installed alone, so it links only to itself.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "${1:-$here/../..}"
@@ -12,7 +12,7 @@ files() { # files FIND_TEST...
 
 	find . -maxdepth 1 -type f "$@" -printf '%P\n'
 	for folder in "${CODE_FOLDERS[@]}" docs man packaging; do
-		[ ! -d "$folder" ] || find "$folder" -type f "$@"
+		[ ! -d "$folder" ] || find -L "$folder" -type f "$@"
 	done
 }
 
@@ -38,6 +38,8 @@ read_pages() {
 	}'
 }
 
+in_manual() { [[ $1 == docs/* && $1 != docs/internals/* ]]; }
+
 declare -A anchors
 follow() { # follow WHERE PATH[#ANCHOR]
 	if [ ! -e "${2%%#*}" ]; then
@@ -53,9 +55,9 @@ while read -r _ where target; do
 	page=${where%:*}
 	[[ $target != *://* ]] || continue
 	[[ $target != \#* ]] || target=${page##*/}$target
-	[[ $page != docs/* || $page == docs/*/* || $target != */* ]] ||
-		problem "$where: $target is not in the installed manual"
-	follow "$where" "$(realpath -ms --relative-to=. "$page/../$target")"
+	target=$(realpath -ms --relative-to=. "$page/../$target")
+	! in_manual "$page" || in_manual "$target" || problem "$where: $target is not in the installed manual"
+	follow "$where" "$target"
 done < <(grep '^link' <<<"$found")
 while IFS=: read -r file line target; do
 	follow "$file:$line" "$target"

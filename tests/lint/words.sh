@@ -6,11 +6,12 @@ here=$(cd "$(dirname "$0")" && pwd)
 cd "${1:-$here/../..}"
 # shellcheck source=tests/lint/common.sh
 . "$here/common.sh"
-shopt -s nullglob
+shopt -s nullglob extglob
 
 WORDS='doors?=access mode;rosters?=membership;stewards?=controller;bur(y|ies|ied)=expire;room=free space'
 WORDS+=';circles?=cycle;access lists?=ACL;patience=timeout;rubbish=garbage'
 WORDS+=';(a|an?other|its|no|own|the|their|your) pass(es)?=credential'
+WORDS+=";mount.s server=FUSE daemon"
 
 # The texts of base/failpoint.h are for tests.
 mapfile -t sources < <(c_files "${LIBRARY_FOLDERS[@]}" tools csi | grep -vx base/failpoint.h)
@@ -42,5 +43,5 @@ FILENAME !~ /\.[ch]$/ {
 	for (k = 2; k < n; k += 2)
 		if (parts[k] ~ / /)
 			check(parts[k])
-}' README.md docs/*.md man/* csi/*.8 packaging/monitoring/*.{yml,json} "${sources[@]}")
+}' README.md docs/*.md docs/!(internals)/*.md man/* csi/*.8 packaging/monitoring/*.{yml,json} "${sources[@]}")
 finish

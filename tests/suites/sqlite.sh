@@ -97,7 +97,7 @@ suite() {
 	check "sums under movers" readers_and_writers $n
 	check "killed writers" killed_writer
 	if [ "$MODE" = two ]; then
-		echo "  skip  two: WAL keeps its index in shared memory, which two machines have not (docs/page-cache.md)"
+		echo "  skip  two: WAL keeps its index in shared memory, which two machines have not (docs/reference/page-cache.md)"
 	else
 		check "4 writers, write-ahead log" busy wal 4 $n
 	fi

@@ -1,4 +1,4 @@
-/* A user's key and pins, as the kv_trust of one command or mount (docs/security.md). */
+/* A user's key and pins, as the kv_trust of one command or mount (docs/operate/access.md). */
 #ifndef PAXFS_TOOLS_KEYS_KEYRING_H
 #define PAXFS_TOOLS_KEYS_KEYRING_H
 

@@ -2,6 +2,8 @@
 # Node 1 returns from an old copy while node 2, which knows better, is down. Node 2 keeps its history.
 # shellcheck source=tests/system/lib/elastic_lib.sh
 . "$(dirname "$0")/../lib/elastic_lib.sh"
+# shellcheck source=tests/system/lib/page_lib.sh
+. "$(dirname "$0")/../lib/page_lib.sh"
 CLEANUP=fault_cleanup
 
 stop() { for n; do node_kill "$n" TERM; done; }
@@ -44,8 +46,7 @@ test_the_minority_stops_and_keeps_its_copy() {
 test_a_discarded_copy_takes_the_history_of_the_majority() {
 	endpoints
 	exits 1 'no kept copy' px groups discard 1 3 --yes
-	discard_both
-	soon px scrub --wait
+	type_page recover/two-histories 'Keep the history that went on'
 	holds health 'all(.findings[]; .trouble != "forked-history")'
 	stop 2
 	serve 2
@@ -62,8 +63,7 @@ test_without_a_majority_a_rescue_chooses_the_history() {
 	is_forked 2
 	exits 1 'paxfs rescue' px groups discard 1 2 --yes
 	exits 1 'another history' px rescue --dead 1 --yes
-	stop 1 3
-	px rescue --dead 1,3 --yes
+	type_page recover/two-histories 'Keep the history of the node that was down' '' 's/^n(.)# systemctl stop.*/n\1# stop \1/'
 	[ "$(px get acked10)" = x ]
 	holds health 'all(.findings[]; .trouble != "forked-history")'
 	px fsck --repair

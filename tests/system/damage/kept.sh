@@ -2,6 +2,8 @@
 # Two copies lack a record, and outvote the whole one on node 3. Only an operator removes any of them.
 # shellcheck source=tests/system/lib/elastic_lib.sh
 . "$(dirname "$0")/../lib/elastic_lib.sh"
+# shellcheck source=tests/system/lib/page_lib.sh
+. "$(dirname "$0")/../lib/page_lib.sh"
 CLEANUP=fault_cleanup
 
 logs() { grep -q "group=1: .*$2" "$T/data/n$1.log"; } # logs NODE PATTERN
@@ -93,6 +95,14 @@ test_fewer_replicas_wait_for_the_choice() {
 	soon px groups members 1 1,2,3
 	is_whole 1
 	soon none_is_kept
+}
+test_both_choices_of_the_manual() {
+	for steps in '[1235]' '[1245]'; do
+		outvote
+		type_page recover/damaged-data 'Copies that differ' "$steps"
+		soon none_is_kept
+	done
+	is_whole 1
 }
 test_a_leader_of_the_last_release_does_not_replace_it() {
 	outvote "$LEVEL5"

@@ -2,6 +2,8 @@
 # Copies that have lost a record without any error: they replace and outvote no sound copy.
 # shellcheck source=tests/system/lib/elastic_lib.sh
 . "$(dirname "$0")/../lib/elastic_lib.sh"
+# shellcheck source=tests/system/lib/page_lib.sh
+. "$(dirname "$0")/../lib/page_lib.sh"
 CLEANUP=fault_cleanup
 
 lose() { # lose HOW NODE...: their copies of group 1 lose the same key; all logs begin anew
@@ -67,6 +69,11 @@ test_a_recount_prefers_a_sound_copy() {
 	soon all_serving
 	exits 0 'differed from its tally: repaired.*no tally has changed' px scrub --recount
 	nothing_is_lost
+}
+test_the_recount_of_the_manual() {
+	lose short 1 2 3
+	soon all_serving
+	type_page recover/damaged-data 'Count the records again'
 }
 test_only_a_recount_accepts_a_loss() {
 	lose short 1 2 3

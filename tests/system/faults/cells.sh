@@ -3,6 +3,8 @@
 # costs no acknowledged write, and a store gets block files only with its upgrade.
 # shellcheck source=tests/system/lib/space_lib.sh
 . "$(dirname "$0")/../lib/space_lib.sh"
+# shellcheck source=tests/system/lib/page_lib.sh
+. "$(dirname "$0")/../lib/page_lib.sh"
 
 LIVE_MIB=320
 NODE_MIB=300 # of memory
@@ -124,7 +126,7 @@ test_a_replica_with_a_damaged_entry_does_not_vote() {
 	nothing_lost
 	same_and_clean
 }
-salvage_a_block() { # all nodes crash, and node 1 comes back alone
+damage_the_log() { # all nodes crash, and node 1 comes back alone
 	local n
 	put_victim d0/hit
 	cp "$MNT/d0/hit" "$T/hit"
@@ -134,6 +136,9 @@ salvage_a_block() { # all nodes crash, and node 1 comes back alone
 	damage 1 d0/hit
 	serve 1
 	soon has_logged 1 'group=1: no repair is possible now; this replica cannot serve'
+}
+salvage_a_block() {
+	damage_the_log
 	touch "$T/data/n1/salvage"
 	watch_node 1
 	[ ! -e "$T/data/n1/salvage" ]
@@ -156,6 +161,17 @@ test_the_only_copy_gives_up_a_damaged_block() {
 	soon has_logged 1 'readable again'
 	has_logged 1 "touch $T/data/n1/salvage"
 	only_that_block_is_lost
+}
+test_the_salvage_of_the_manual() {
+	local page=(recover/damaged-data 'Give up a damaged block of the log')
+	three_nodes
+	node_kill 3
+	NODES=2 damage_the_log
+	type_page "${page[@]}" '[1-3]' "s| /data| $T/data/n1|; s|/var/backups|$T|
+		s/systemctl stop.*/node_kill 1 TERM/; s/systemctl start.*/serve 1/"
+	faulty_mount
+	type_page "${page[@]}" 4 "s|/srv|$MNT|"
+	rm -r "$T/before-salvage"
 }
 test_the_last_survivor_gives_up_a_damaged_block() { # with the command of the last release, and back to that release
 	need_releases

@@ -1,11 +1,19 @@
 #!/bin/bash
-# docs/nfs-and-smb.md as typed, with libnfs and smbclient. The servers have a network and state directories of their own.
+# The pages on NFS, SMB and gateways as typed, with libnfs and smbclient. The servers have a network and state directories of their own.
 # shellcheck source=tests/system/lib/share_lib.sh
 . "$(dirname "$0")/../lib/share_lib.sh"
+# shellcheck source=tests/system/lib/page_lib.sh
+. "$(dirname "$0")/../lib/page_lib.sh"
 
-GATEWAY=10.0.0.1
+GATEWAY=10.0.0.8
+NFS=(connect/nfs 'Share a directory with nfs-ganesha')
+SMB=(connect/smb 'Share a directory with Samba')
 TEAM=$MNT/team
-typed() { sed -n "/^## $1\$/,/^#/s/^    //p" "$SOURCES/docs/nfs-and-smb.md" | sed "s/A,B,C/$(store_endpoints)/"; }
+typed() { # typed PAGE HEADING [STEPS]: without systemd and a terminal
+	PAXFS_ENDPOINTS=$(store_endpoints) type_page "$1" "$2" "${3:-}" "s/--persist/$(store_endpoints)/; s/eth0/lo/
+		s/systemctl restart nfs-ganesha/start_ganesha/; s/systemctl restart smbd/start_samba/
+		s/-U alice/&%secret/; s/smbpasswd/yes secret | & -s/; s/evict 7/evict ${SESSION:-}/"
+}
 url() { echo "nfs://$GATEWAY/srv/team$1?version=${VERSION:-3}&uid=4711&gid=4711"; }
 nfs_cat() { timeout 120 nfs-cat "$(url "/$1")"; }
 nfs_ls() { timeout 120 nfs-ls "$(url "$1")" | awk '{print $NF}' | sort -n; }
@@ -51,12 +59,16 @@ test_start() {
 	head -c 3M /dev/urandom | tee "$TEAM/docs/big" >"$T/big"
 	ask snapshot create private
 	exits 2 'needs cache=strict' mount_anew export,cache=close
-	typed 'Mount the directory' | PATH=${PAXFS%/*}:$PATH sh -e 3>&-
+	mkdir /srv/team
+	typed "${SMB[@]}" 1
+	umount /srv/team
+	typed "${NFS[@]}" 1
+	typed connect/smb 'Previous Versions'
 	PAXFS_ENDPOINTS=$(store_endpoints) soon holds snapshot '[.snapshots[] | select(.published and .state == "ready").kind] |
 		unique == ["daily", "hourly", "monthly", "weekly"]'
-	typed NFS >/etc/ganesha/ganesha.conf
-	typed SMB >/etc/samba/smb.conf
-	printf 'secret\nsecret\n' | smbpasswd -s -a alice
+	page_code "${NFS[@]}" 2 >/etc/ganesha/ganesha.conf
+	page_code "${SMB[@]}" 2 >/etc/samba/smb.conf
+	typed "${SMB[@]}" 3
 	serve rpcbind sh -c 'rpcbind -f; exit' # its change of user would undo --kill-child
 	until_true 30 rpcinfo -p $GATEWAY
 }
@@ -90,7 +102,7 @@ serves_nfs() { # serves_nfs BYTES: to write
 	nfs_ls /many | diff - <(find "$TEAM/many" -type f -printf '%f\n' | sort -n)
 }
 test_nfs_3() {
-	start_ganesha
+	typed "${NFS[@]}" '[34]'
 	VERSION=3 serves_nfs 3M
 }
 
@@ -129,7 +141,7 @@ test_nfs_4() {
 
 test_smb() {
 	gives No testparm -s --section-name global --parameter-name oplocks # else Samba 4.22 leases directories
-	start_samba
+	typed "${SMB[@]}" '[45]'
 	smb "mkdir made; put $T/big made/a; rename made/a made/b"
 	cmp "$T/big" "$TEAM/made/b"
 	gives 4711 stat -c %u "$TEAM/made/b"
@@ -158,6 +170,17 @@ test_a_revoked_version_goes() {
 	gives old smb_cat "${versions[0]##*/}/report"
 	for name in "$MNT"/.paxfs/snapshots/*; do ask snapshot publish "${name##*/}" --revoke; done
 	until_true 30 never cat "${versions[0]}/report"
+}
+
+test_a_spare_takes_over() {
+	SESSION=$(ask clients -o json | jq '[.[] | select(.name | test("/srv/team")).id] | max')
+	crash smbd 445
+	signal_now KILL "$(pgrep -of "mount $(store_endpoints) /srv/team")"
+	umount -l /srv/team
+	ip address del $GATEWAY/32 dev lo
+	typed "${NFS[@]}" 1
+	typed connect/gateways 'Move to a spare gateway'
+	crash ganesha 2049
 }
 
 test_fsck_is_clean() {

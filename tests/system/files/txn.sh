@@ -68,10 +68,11 @@ test_the_readme_as_typed() {
 	ln -s "$MNT" "$T/run/mnt"
 	cp "$top"/docs/*.md "$T/docs"
 	cd "$T"
-	sed -n '1,/^## /s/^    \(.*paxfs txn .*\)/\1/p' "$top/README.md" >typed
+	sed -n '/^Use `run/,/^Undo/s/^    //p' "$top/README.md" >typed
 	[ -s typed ]
 	sh -e typed
 	diff -r docs "$MNT2/site"
+	diff -r docs "$MNT2/live/docs"
 	is "$(cat "$MNT2/VERSION")" 2
 }
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Volumes and their quotas (docs/volumes.md), in a closed store of three nodes. $MNT is a default mount.
+# Volumes and their quotas (docs/use/volumes.md), in a closed store of three nodes. $MNT is a default mount.
 # shellcheck source=tests/system/lib/shards_lib.sh
 . "$(dirname "$0")/../lib/shards_lib.sh"
 

@@ -4,7 +4,7 @@
 . "$(dirname "$0")/../lib/mirror_lib.sh"
 SEED=${SEED:-$RANDOM}
 STRIDE=${SWITCH_STRIDE:-9}
-PAGE=$(realpath "$(dirname "$0")/../../../docs/second-site.md")
+PAGE=$(realpath "$(dirname "$0")/../../../docs/operate/second-site.md")
 
 remove_sites() {
 	unmount_quietly "$MNT2"

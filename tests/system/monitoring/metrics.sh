@@ -29,7 +29,7 @@ test_each_alert_fires_and_rests() {
 	promtool test rules "$SOURCES/tests/system/monitoring/alerts_test.yml"
 	sed -n 's/.*- alert: //p' "$ALERTS" | while read -r name; do
 		grep -q "alertname=\"$name\"" "$SOURCES/tests/system/monitoring/alerts_test.yml" || die "$name has no test"
-		grep -q "\`$name\`" "$SOURCES/docs/monitoring.md" || die "$name is not in the manual"
+		grep -q "\`$name\`" "$SOURCES/docs/reference/metrics.md" || die "$name is not in the manual"
 	done
 }
 
@@ -170,7 +170,7 @@ test_names_stay_and_promtool_finds_nothing() {
 		print family labels
 	}' "$T/all" | sort -u | diff <(grep -v '^#' "$LIST" | sort) -
 	grep -v '^#' "$LIST" | while read -r name type _; do
-		grep -q "^| \`$name\` | $type |" "$SOURCES/docs/monitoring.md" || die "$name is not in the manual"
+		grep -q "^| \`$name\` | $type |" "$SOURCES/docs/reference/metrics.md" || die "$name is not in the manual"
 	done
 	never grep -F "$T" "$T/all"
 	scrape n1 -i -H 'Accept: application/openmetrics-text' | grep '^Content-Type: application/openmetrics-text'

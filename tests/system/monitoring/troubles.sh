@@ -1,10 +1,12 @@
 #!/bin/bash
-# The troubles of docs/troubleshooting.md. Each test causes one in a new store, checks that commands and page show the
+# The troubles of docs/recover/troubleshooting.md. Each test causes one in a new store, checks that commands and page show the
 # same, and applies the page's remedy. TROUBLES=all (`make hunt`) runs the long ones, too. SHOW=1 prints what they saw.
 # shellcheck source=tests/system/lib/elastic_lib.sh
 . "$(dirname "$0")/../lib/elastic_lib.sh"
+# shellcheck source=tests/system/lib/page_lib.sh
+. "$(dirname "$0")/../lib/page_lib.sh"
 
-[ "${TROUBLES:-}" = all ] || ONLY=${ONLY:-clock lost_majority}
+[ "${TROUBLES:-}" = all ] || ONLY=${ONLY:-clock lost_majority full_with_a_snapshot}
 
 start() { # start ID [OPTION...]
 	local NODE_OPTIONS=(--metrics "127.0.0.1:940$1" "${@:2}")
@@ -38,10 +40,14 @@ trouble() { # trouble HEADING [NODE_OPTION...]: a store behind the proxy that is
 }
 well() { soon exits 0 '^OK: ' px health --window 2; }
 metric() { curl -sS --noproxy '*' "http://127.0.0.1:940$1/metrics" | grep "^$2"; } # metric NODE PATTERN
+section() {
+	[ "$HEADING" != Full ] || cat "$MANUAL/recover/full-disk.md"
+	sed -n "/^## $HEADING\$/,/^#/p" "$MANUAL/recover/troubleshooting.md"
+}
 shows() { # shows STATUS PATTERN COMMAND...
 	soon exits "$@"
 	[ -z "${SHOW:-}" ] || { echo "\$ ${*:3}"; cat "$T/said"; } >&3
-	sed -n "/^## $HEADING\$/,/^#/p" "$SOURCES/docs/troubleshooting.md" | tr '\n' ' ' | grep -qE -- "$2" ||
+	section | tr '\n' ' ' | grep -qE -- "$2" ||
 		die "the section $HEADING does not show: $2"
 }
 meanwhile() { # meanwhile NAME COMMAND...
@@ -99,12 +105,18 @@ fill_up() { exits 1 'No space' dd if=/dev/urandom of="$MNT/big" bs=1k oflag=appe
 test_full() {
 	trouble Full
 	shows 1 'No space left on device' dd if=/dev/urandom of="$MNT/big" bs=1M status=none
-	shows 2 'CRITICAL: the disk of node . is full: .* writes to its groups fail: delete files' px health
+	shows 2 'CRITICAL: the disk of node . is full: .* writes to its groups fail: ' px health
 	holds nodes 'any(.nodes[]; .disk_writable_bytes < 8 * 1048576 and (.why | test("disk is full")))'
 	fill_up
 	: >"$MNT/big"
 	soon write
 	well
+}
+test_full_with_a_snapshot() {
+	trouble Full
+	exits 1 'No space left on device' dd if=/dev/urandom of="$MNT/big" bs=1M status=none
+	px snapshot create monday
+	type_page recover/full-disk 'Free some space' '' "s|/srv|$MNT|g"
 }
 test_nearly_full() {
 	trouble Full

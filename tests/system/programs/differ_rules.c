@@ -67,7 +67,7 @@ bool rules_allow(const struct pair *p, struct call *c)
 		to = on_disk(p, c->side, c->to);
 	if (call_has(c, REGULAR) && !S_ISREG(from.st_mode))
 		return false;
-	/* caching.md: with cache=close, names and attributes of directories can be 1 s stale. */
+	/* cache-rules.md: with cache=close, names and attributes of directories can be 1 s stale. */
 	if (p->mounts.asks_for_directories && call_has(c, ALTERS) &&
 	    (S_ISDIR(from.st_mode) || S_ISDIR(to.st_mode)))
 		return false;
@@ -81,7 +81,7 @@ bool rules_allow(const struct pair *p, struct call *c)
 		return c->from.slot != TOP;
 	case PARENT:
 		return from.st_ino != slots[TOP].ino;
-	case RENAME: /* fs-semantics.md: the kernel may not know of the removal. */
+	case RENAME: /* posix.md: the kernel may not know of the removal. */
 		return !is_removed_below(p, c->side, c->to.slot, from.st_ino);
 	case FALLOCATE: /* Only a recent ext4 counts a hole behind the end as a change. */
 		return !(c->flags & FALLOC_FL_PUNCH_HOLE) || c->from.offset < from.st_size;
@@ -97,7 +97,7 @@ bool rules_allow(const struct pair *p, struct call *c)
 	}
 }
 
-/* page-cache.md: other mounts see a store after msync. caching.md: with cache=close, they see a
+/* page-cache.md: other mounts see a store after msync. cache-rules.md: with cache=close, they see a
  * write after fsync. */
 static void publish(struct pair *p, int side)
 {
@@ -128,7 +128,7 @@ void rules_before(struct pair *p, const struct call *c)
 		publish(p, p->last_side);
 	p->last_side = c->side;
 	/* page-cache.md: pages may show another mount's write late, until a stat.
-	 * fs-semantics.md: a descriptor may show an older ACL. */
+	 * posix.md: a descriptor may show an older ACL. */
 	if (call_has(c, PAGES) || (c->kind == XATTRS && !*c->from.path))
 		catch_up(p, c->side, c->from.slot);
 	/* page-cache.md: for a descriptor, the kernel knows a new owner only after a stat. */
@@ -137,7 +137,7 @@ void rules_before(struct pair *p, const struct call *c)
 		catch_up(p, c->side, c->from.slot);
 }
 
-/* fs-semantics.md: an inode that another mount has deleted stays only for those who have it open.
+/* posix.md: an inode that another mount has deleted stays only for those who have it open.
  */
 static void drop_deleted(struct pair *p, int deleter, int side, int slot)
 {
@@ -159,13 +159,13 @@ void rules_after(struct pair *p, const struct call *c, long value)
 	int mount = p->mounts.slots[c->side][c->from.slot].fd;
 	struct slot_notes *notes = &p->notes[c->side][c->from.slot];
 
-	/* fs-semantics.md: a failed conversion keeps the old lock, which ext4 drops. */
+	/* posix.md: a failed conversion keeps the old lock, which ext4 drops. */
 	if (c->kind == FLOCK && value == -EAGAIN)
 		MUST(flock(mount, LOCK_UN) == 0);
 	if (value < 0)
 		return;
 	notes->dirty |= c->kind == STORE;
-	/* fs-semantics.md: the position after an append counts from the end that this mount knew.
+	/* posix.md: the position after an append counts from the end that this mount knew.
 	 */
 	if (notes->lags &&
 	    (c->kind == APPEND || (c->kind == WRITE && fcntl(disk, F_GETFL) & O_APPEND)))

@@ -1,35 +1,22 @@
 #!/bin/bash
-# Types the commands of docs/deploying.md and docs/by-hand.md on four booted machines. A fifth runs Debian's kernel as
-# user-mode Linux, for autofs.
+# Deploys a store as the manual says, on four booted machines. A fifth runs Debian's kernel as user-mode Linux, for autofs.
 # shellcheck disable=SC2016 # the machines expand their commands
 # shellcheck source=tests/system/lib/booted_lib.sh
 . "$(dirname "$0")/../lib/booted_lib.sh"
+# shellcheck source=tests/system/lib/page_lib.sh
+. "$(dirname "$0")/../lib/page_lib.sh"
 
-# Runs the commands below a heading of the page. One that asks for a token gets the oldest that it has not pasted yet.
-follow() {
-	local machine command
-	awk -v h="$1" '/^#/ { here = substr($0, length($1) + 2) == h } here && /^    [a-z0-9]+# /' \
-		"$TREE"/docs/{deploying,by-hand}.md | grep . >"$T/commands"
-	while read -r -u 4 machine command; do
-		echo "$machine $command" | tee -a "$T/typed"
-		[[ ! $command =~ paxfs\ join|--token-file ]] || { grep -m 1 -vFf "$T/pasted" "$T/tokens" >"$T/token"; }
-		on "${machine%#}" "$command" <"$T/token" >"$T/said"
-		cat "$T/token" >>"$T/pasted"
-		: >"$T/token"
-		grep -E '^[^ ]{100,}$' "$T/said" >>"$T/tokens" || cat "$T/said"
-	done 4<"$T/commands"
-}
+at_prompt() { on "$@"; }
 token() { sed -n "$1p" "$T/tokens"; }
 has_files() { on "$1" "cmp /usr/bin/bash ${2:-/srv}/bash; date >${2:-/srv}/$1"; }
 is_whole() { until_true 60 on n1 'paxfs status; paxfs nodes'; }
 
 test_start() {
-	touch "$T"/{token,pasted}
 	start_machines n1 n2 n3 web
 }
 
 test_nodes_by_hand() {
-	follow 'With your own settings for systemd'
+	type_page deploy/by-hand 'With your own settings for systemd'
 	is_whole
 	refuses n2 'in use' paxfs setup
 	[ ! -e "$T/n2/fs/var/lib/paxfs/7400" ]
@@ -85,7 +72,7 @@ test_four_commands() {
 	on n1 'paxfs setup --data /data & until [ -e /data/cluster ]; do kill -0 $!; sleep 0.01; done; kill -9 $!'
 	until_true 20 fails on n1 pgrep -f '^paxfs.node.*--id'
 	on n1 paxfs setup --data /data -o json | jq -er .tokens.node2 >"$T/replaced"
-	follow 'Set up a store'
+	type_page deploy/three-servers 'Set up a store'
 	on web cp /usr/bin/bash /srv/
 	on n1 paxfs groups | awk '/^[0-9]/ { n += $3 == "1,2,3" } END { exit n != 17 }'
 	on web paxfs ls | grep -x bash
@@ -106,12 +93,12 @@ test_commands_can_be_repeated() {
 	[ "$(on n1 pgrep paxfs && on n2 pgrep paxfs && on web pgrep paxfs)" = "$before" ]
 }
 test_more_mounts() {
-	follow 'Mount at boot'
+	type_page deploy/clients 'Mount at boot'
 	has_files n1
 	on n2 findmnt /srv | grep noatime
-	follow 'Remove a mount'
+	type_page deploy/clients 'Remove a mount'
 	on n1 rmdir /srv
-	follow 'Mount from fstab'
+	type_page deploy/clients 'Mount from fstab'
 	has_files n2 /mnt
 	on n2 'cd /mnt; paxfs ls' | grep -x bash
 	on web 'paxfs mount --persist "/mnt/a b-c%i/"; ls "/mnt/a b-c%i/bash"'
@@ -214,7 +201,7 @@ test_a_new_disk() {
 	on n1 'systemctl stop paxfs-node@7400; rm -r /disk1/*; sed -i s/disk1/disk2/ /etc/fstab'
 	fails on n1 systemctl start paxfs-node@7400
 	refuses n1 'replace that node with .paxfs join' paxfs setup --data /data
-	follow 'A lost or damaged data directory'
+	type_page recover/dead-disk 'Replace a disk' '[1-4]'
 	is_whole
 	on n1 '[ -s /disk2/cluster ]'
 	on n3 systemctl stop paxfs-node@7400
@@ -231,7 +218,8 @@ test_an_upgrade() {
 	before=$(on web "$list_children")
 	on web systemctl reload paxfs-mount@srv
 	diff <(echo "$before") <(on web "$list_children")
-	follow 'Upgrade the package'
+	type_page operate/upgrading 'Rolling upgrade'
+	type_page operate/upgrading 'Finish the upgrade'
 	on web 'readlink /proc/$(pgrep -nP $(systemctl show -P MainPID paxfs-mount@srv))/exe' | grep -x /usr/bin/paxfs
 	on web 'readlink /proc/$(systemctl show -P MainPID paxfs-mount@srv)/exe' | grep deleted
 	on n2 systemctl show -P Description paxfs-node@7400 | grep next
@@ -241,7 +229,7 @@ test_an_upgrade() {
 	has_files web
 }
 test_a_fourth_node() {
-	follow 'Add a node'
+	on n1 paxfs access grant node n3b | on n3 paxfs join --listen 10.0.0.3:7401
 	on n1 paxfs nodes | grep 10.0.0.3:7401
 	# Orphans wait until the aborted mounts' sessions expire, a minute after the last change of leader.
 	until_true 150 on n1 paxfs fsck
@@ -266,9 +254,6 @@ test_two_pins_name_no_store() {
 	refuses web 'no store given' paxfs ls
 	on web 'cd /srv; paxfs ls' | grep -x bash
 	refuses web 'names another store' paxfs mount --persist 10.0.0.4 /srv
-}
-test_the_whole_page_was_typed() {
-	diff <(sed -nE 's/^    ([a-z0-9]+# )/\1/p' "$TREE"/docs/{deploying,by-hand}.md | sort) <(sort "$T/typed")
 }
 
 test_automount() {

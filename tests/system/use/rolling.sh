@@ -4,13 +4,15 @@
 # shellcheck disable=SC2016 # the machines expand their commands
 # shellcheck source=tests/system/lib/booted_lib.sh
 . "$(dirname "$0")/../lib/booted_lib.sh"
+# shellcheck source=tests/system/lib/page_lib.sh
+. "$(dirname "$0")/../lib/page_lib.sh"
 RELEASE=11f7e6d7
 MACHINES='n1 n2 n3 web'
 NSPAWN_OPTION=--bind-ro=/usr:/host # for PostgreSQL and git
 LOGS=$T/web/fs/var/tmp
 
 offer() { for m in $MACHINES; do cp "$1" "$T/$m/fs/root/paxfs_next.deb"; done; }
-typed_on() { sed -n "/^## Upgrade the package/,/^## /s/^    $1# //p" "$TREE/docs/deploying.md" | grep .; }
+step() { page_code operate/upgrading 'Rolling upgrade' "$1" | cut -d' ' -f2-; }
 runs_installed() { # runs_installed MACHINE PROCESS
 	on "$1" "for p in \$(pgrep -x $2); do readlink /proc/\$p/exe; done" | sort -u | diff - <(echo /usr/bin/paxfs)
 }
@@ -91,8 +93,8 @@ stop_load() {
 
 upgrade_servers() {
 	for m in n1 n2 n3; do
-		on $m "$(typed_on n2)"
-		on n1 "$(typed_on n1)"
+		on $m "$(step 1)"
+		on $m "$(step 2)"
 		runs_installed $m paxfs
 		load_advances
 	done
@@ -148,7 +150,7 @@ test_the_next_upgrade_fails_no_call() {
 	start_load
 	before=$(sessions | grep .)
 	upgrade_servers
-	on web "$(typed_on web)"
+	on web "$(step 3)"
 	on web paxfs mount --upgrade /fast
 	runs_installed web paxfs-server
 	on web 'flock -n -E 7 /srv/work/lock false || [ $? = 7 ]'

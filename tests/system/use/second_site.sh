@@ -1,10 +1,10 @@
 #!/bin/bash
-# Types docs/second-site.md on three booted machines, beside PostgreSQL and `paxfs txn`: the loss of the source, the
+# Types docs/operate/second-site.md on three booted machines, beside PostgreSQL and `paxfs txn`: the loss of the source, the
 # fail-back, and planned switches in both directions.
 # shellcheck disable=SC2016 # the machines expand their commands
 # shellcheck source=tests/system/lib/booted_lib.sh
 . "$(dirname "$0")/../lib/booted_lib.sh"
-PAGE=$TREE/docs/second-site.md
+PAGE=$TREE/docs/operate/second-site.md
 NSPAWN_OPTION=--bind-ro=/usr:/host # for PostgreSQL
 ACKED=$T/web/fs/var/tmp/acked
 EXCHANGE='s/^a1#/b1#/; t; s/^b1#/a1#/; s/10.0.0.2/10.0.0.1/'

@@ -62,7 +62,7 @@ test_mapped_loopback_names_its_users() {
 		exits 1 denied setpriv --reuid 4711 --regid 4711 --clear-groups "$T/paxfs" put secret 2 -e "$address"
 	done
 }
-# As docs/security.md says.
+# As docs/reference/threat-model.md says.
 test_root_on_loopback_needs_no_key() {
 	local -x PAXFS_ENDPOINTS
 	PAXFS_ENDPOINTS=$(at 4)

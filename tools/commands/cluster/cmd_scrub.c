@@ -326,7 +326,7 @@ static void sum_up(const struct steering *s, const struct sums *sum, struct msg 
 			   "files that cannot be read from a backup");
 	else if (sum->outvoted)
 		msg_add(m, ". A copy that differs from the majority may be the only whole one: "
-			   "see \"Copies that differ\" in docs/scrubbing.md");
+			   "see \"Copies that differ\" in docs/recover/damaged-data.md");
 	else if (sum->damaged || sum->missed)
 		msg_add(m, ". See `paxfs health`, and scrub again when all nodes are up");
 }

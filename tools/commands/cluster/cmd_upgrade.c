@@ -17,7 +17,7 @@ static const char help[] =
 	"that lack records. Until the store has compared the copies, a move or a catch-up\n"
 	"can replace a whole copy by a short one. So keep this order:\n"
 	"  1. Restart the nodes with the new program and --scrub-interval 0.\n"
-	"  2. Check each copy: see \"Check your data\" in docs/upgrading.md.\n"
+	"  2. Check each copy: see docs/reference/release-notes.md#check-your-data.\n"
 	"  3. Remove that option, and run --finish.\n\n";
 
 static bool is_passed_over(const struct kv_steer *q, uint32_t id)

@@ -251,7 +251,7 @@ static int run(struct cli_session *s, void *ctx)
 	r.problems = HASH_COUNT(a->told);
 	if (r.problems > 0)
 		cli_error(0, "the shard map is wrong, so no file was checked: keep all data "
-			  "directories, and see docs/troubleshooting.md#wrong-shard-map");
+			  "directories, and see docs/recover/troubleshooting.md#wrong-shard-map");
 	else if ((rc = check_files(s, a, &r)) != CLI_OK)
 		return rc;
 	if (a->o.json)

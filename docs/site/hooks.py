@@ -1,0 +1,45 @@
+"""Lets MkDocs build the manual, which is written in GitHub's Markdown."""
+import logging
+import re
+from pathlib import Path
+
+from mkdocs.structure.files import Files
+
+
+def on_config(config):
+    """Takes the menu from the index, and spells anchors as GitHub and tests/lint/links.sh do."""
+    config["nav"] = [{"Contents": "README.md"}]
+    for part in Path(config["docs_dir"], "README.md").read_text().split("\n## ")[1:]:
+        pages = [{title: page} for title, page in re.findall(r"^- \[(.*?)\]\((.*?)\)", part, re.M)]
+        config["nav"].append({part.splitlines()[0]: pages})
+    config["mdx_configs"]["toc"] = {"slugify": lambda text, _: re.sub(r"[^\w -]", "", text.lower()).replace(" ", "-")}
+    return config
+
+
+def on_files(files, config):
+    """Leaves out the internals, these tools, and the links to moved.md."""
+    return Files([f for f in files if not re.match(r"internals/|site/.*\.(py|yml)", f.src_uri)
+                  and not Path(config["docs_dir"], f.src_uri).is_symlink()])
+
+
+def on_page_markdown(markdown, **_):
+    """Indents the content of list items by four columns, and parts items that have paragraphs."""
+    lines, padding, has_paragraphs = [], "", False
+    for line in markdown.splitlines():
+        if marker := re.match(r"(-|\d+\.) ", line):
+            lines += [""] * has_paragraphs
+            padding, has_paragraphs = " " * (4 - marker.end()), False
+        elif line.startswith(" "):
+            line = padding + line
+        elif line:
+            padding, has_paragraphs = "", False
+        else:
+            has_paragraphs = True
+        lines.append(line)
+    return "\n".join(lines)
+
+
+def on_page_content(html, page, **_):
+    """Warns of a command that is not shown as code. With --strict, that fails the build."""
+    if re.search(r"(<p>|\n) *\w+# ", re.sub(r"<pre>.*?</pre>", "", html, flags=re.S)):
+        logging.getLogger("mkdocs").warning("%s: a command is not indented as code", page.file.src_uri)

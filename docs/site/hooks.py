@@ -1,6 +1,7 @@
 """Lets MkDocs build the manual, which is written in GitHub's Markdown."""
 import logging
 import re
+import shutil
 from pathlib import Path
 
 from mkdocs.structure.files import Files
@@ -40,6 +41,17 @@ def on_page_markdown(markdown, **_):
 
 
 def on_page_content(html, page, **_):
-    """Warns of a command that is not shown as code. With --strict, that fails the build."""
+    """Makes commands bold. A command outside code gives a warning, which fails the build."""
     if re.search(r"(<p>|\n) *\w+# ", re.sub(r"<pre>.*?</pre>", "", html, flags=re.S)):
         logging.getLogger("mkdocs").warning("%s: a command is not indented as code", page.file.src_uri)
+    html = re.sub(r"(^|<pre><code>)((\w+#|\$) .*)", r"\1<b>\2</b>", html, flags=re.M)
+    return html.replace("<table>", '<table class="docutils">')
+
+
+def on_post_build(config):
+    """Debian 12's theme names two scripts that it lacks. The menu needs jQuery."""
+    site = Path(config["site_dir"])
+    (site / "js/theme_extra.js").touch()
+    for script in re.findall(r"js/jquery[^\"]*", (site / "index.html").read_text()):
+        if not (site / script).exists():
+            shutil.copy("/usr/share/javascript/jquery/jquery.min.js", site / script)

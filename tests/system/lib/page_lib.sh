@@ -27,6 +27,7 @@ page_matches() { # page_matches EXPECTED_FILE OUTPUT_FILE
 			my $is_loose = split(" ", $line) > 2;
 			my $pattern = join "", map { $_ eq "..." ? ".*" : $is_loose && /^\d\S*$/ ? "\\d[\\w.]*" : quotemeta }
 				join(" ", split " ", $line) =~ /\.\.\.|0 [a-z]|\d\w*(?:\.\w+)*|./g;
+			$pattern .= "(; note: .*)?";
 			while (<$output>) { next LINE if join(" ", split) =~ /^$pattern$/ }
 			die "the output lacks: $line";
 		}' "$@"

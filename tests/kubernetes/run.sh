@@ -17,7 +17,7 @@ share() { # the cluster sees nothing else of this tree
 	install -C packaging/kubernetes/paxfs-store.sh "$SHARE/bin/paxfs-store"
 	ln -sf paxfs "$SHARE/bin/mount.paxfs"
 	mkdir -p "$SHARE/tree/build"
-	cp -r --remove-destination --parents docs/{kubernetes,containers}.md {packaging,tests}/kubernetes packaging/{helm,compose.yaml} \
+	cp -r --remove-destination --parents docs/connect/{kubernetes,containers}.md {packaging,tests}/kubernetes packaging/{helm,compose.yaml} \
 		tests/system/lib/lib.sh "$SHARE/tree"
 }
 inside() {

@@ -139,6 +139,20 @@ test_short_copies_of_the_last_release_replace_no_whole_one() {
 		nothing_is_lost
 	done
 }
+test_the_check_of_the_release_notes() {
+	old_store_loses 1 2
+	for n in 1 2 3; do serve $n --scrub-interval 0; done
+	soon all_serving
+	cd "$T"
+	type_page reference/release-notes 'Check your data' '[12]'
+	grep ' 1 problems' "$T/said"
+	px groups lead 1 3
+	px groups members 1 3
+	for n in 1 2; do soon logs $n 'its replica on this node is deleted'; done
+	soon px groups members 1 1,2,3
+	type_page reference/release-notes 'Check your data' 4
+	nothing_is_lost
+}
 test_a_kept_copy_moves_only_when_its_node_is_given_up() {
 	old_store_loses 1 2
 	for n in 1 2 3; do serve $n; done

@@ -7,6 +7,8 @@ fi
 ip link set lo up
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
+# shellcheck source=tests/system/lib/page_lib.sh
+. "$(dirname "$0")/../lib/page_lib.sh"
 stores=$(cd "$(dirname "$0")/../../stores" && pwd)
 # shellcheck source=tests/stores/tree.sh
 . "$stores/tree.sh"
@@ -83,6 +85,13 @@ opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no other
 }
 # Version 1 did not note which files have holes.
 test_format1() { opens_whole format1 '"kind":"holes-unmarked" ' 1; }
+test_format1_by_the_release_notes() {
+	unpack format1
+	up
+	PAXFS_ENDPOINTS=$(store_endpoints) type_page reference/release-notes 'Offline upgrade'
+	"$PAXFS" local down --data "$T/data"
+	rm -rf "$T/data"
+}
 test_format2() { opens_whole format2 '' 1; }
 test_level2() { opens_whole level2 '' 2; }
 test_level3() { opens_whole level3 '' 3; }

@@ -70,6 +70,12 @@ test_use() {
 	type_page deploy/clients "Change a mount's options"
 	type_page deploy/clients 'Remove a mount'
 }
+test_snapshots() {
+	on web 'mkdir /srv/site; date >/srv/site/report.txt'
+	type_page use/snapshots 'Take snapshots'
+	on web rm /srv/site/report.txt
+	type_page use/snapshots 'I deleted the wrong thing'
+}
 test_monitoring() {
 	type_page operate/monitoring 'Turn on metrics'
 	type_page operate/monitoring 'Health'

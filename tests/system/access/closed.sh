@@ -66,7 +66,7 @@ test_commands_find_their_store() {
 	exits 3 'paxfs local up' on web px get -t 1 greeting
 }
 test_many_public_keys_read_only() {
-	for m in a b; do on $m px access key | sed "s/ .*/ $m/"; done >"$T/list"
+	for m in a b; do on $m px access key | sed "s/ .*/ $m # a comment\r\n/"; done >"$T/list"
 	px access grant mount --read-only --keys "$T/list" >"$T/token"
 	exits 1 'key is unknown' on stranger px access use <"$T/token"
 	on a px access use <"$T/token"

@@ -115,7 +115,7 @@ int access_ls(struct access_args *a)
 static bool take_line(char *line, const struct kv_pass *model, struct kv_access *to)
 {
 	char *rest;
-	const char *key = strtok_r(line, " \t\r", &rest), *name;
+	const char *key = strtok_r(line, " \t\r", &rest), *name, *more;
 	struct kv_pass *p;
 
 	if (!key || key[0] == '#')
@@ -125,7 +125,8 @@ static bool take_line(char *line, const struct kv_pass *model, struct kv_access 
 	if (!net_public_parse(key, &p->key) || !name || !kv_access_name_ok(name))
 		return false;
 	snprintf(p->name, sizeof(p->name), "%s", name);
-	return !strtok_r(NULL, " \t\r", &rest);
+	more = strtok_r(NULL, " \t\r", &rest);
+	return !more || more[0] == '#';
 }
 
 /* Drops the zeros of UTF-16. Byte order marks and no-break spaces become blanks. */

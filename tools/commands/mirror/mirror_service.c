@@ -29,45 +29,42 @@ int mirror_service_check(const uint8_t store[KV_CLUSTER_ID_SIZE])
 	return service_check(n.unit);
 }
 
-static void add_path(struct buf *text, const char *variable)
+static const char *path_in(const char *variable, char out[PATH_MAX])
 {
 	const char *value = getenv(variable);
-	char path[PATH_MAX];
 
-	if (!value || !realpath(value, path))
-		return;
-	buf_add_slice(text, slice_str(variable));
-	buf_add_slice(text, slice_str("=\""));
-	for (const char *p = path; *p; p++) {
-		if (strchr("\"\\`$", *p))
-			buf_add_u8(text, '\\');
-		buf_add(text, p, 1);
-	}
-	buf_add_slice(text, slice_str("\"\n"));
+	return value && realpath(value, out) ? out : "";
 }
 
 int mirror_service_install(const struct cli_session *s, const uint8_t store[KV_CLUSTER_ID_SIZE])
 {
+	static const char *const keys[] = {"PAXFS_ENDPOINTS", "PAXFS_KEY_DIR", "PAXFS_KEY_FILE"};
 	struct names n = names_of(store);
 	struct service_file file = {.dir = SERVICE_SETTINGS, .name = n.settings};
-	struct buf paths = BUF_INIT;
+	bool exists = service_has_file(file.dir, file.name);
+	struct buf text = BUF_INIT;
+	char path[PATH_MAX];
 	int rc = CLI_OK;
-	char *text;
 
-	add_path(&paths, "PAXFS_KEY_DIR");
-	add_path(&paths, "PAXFS_KEY_FILE");
-	buf_add_u8(&paths, 0);
-	buf_must(&paths);
-	file.text = text = mem_must_printf("PAXFS_ENDPOINTS=%s\n%s", s->keyring->endpoints,
-					   (const char *)paths.data);
-	if (service_has_file(file.dir, file.name) && service_ctl("stop", n.unit))
-		rc = settings_file_replace(file.dir, file.name, text);
+	if (exists && !service_ctl("stop", n.unit))
+		return cli_error(CLI_FAILED, "cannot stop %s", n.unit);
+	for (size_t i = 0; rc == CLI_OK && i < sizeof(keys) / sizeof(keys[0]); i++) {
+		const char *value = i == 0 ? s->keyring->endpoints : path_in(keys[i], path);
+		char *line = settings_file_line(keys[i], value);
+
+		buf_add_slice(&text, slice_str(line));
+		mem_free(line);
+		if (exists)
+			rc = settings_file_set(file.dir, file.name, keys[i], value);
+	}
+	buf_add_u8(&text, 0);
+	buf_must(&text);
+	file.text = (const char *)text.data;
 	if (rc == CLI_OK)
 		rc = service_install(n.unit, &file, 1);
 	if (rc == CLI_OK)
 		fputs("`paxfs mirror` shows its progress\n", stderr);
-	buf_release(&paths);
-	mem_free(text);
+	buf_release(&text);
 	return rc;
 }
 

@@ -129,6 +129,7 @@ void health_judge(const struct health_facts *facts, struct health *out)
 	const struct reach *r = facts->reach;
 
 	memset(out, 0, sizeof(*out));
+	health__judge_rotation(facts, out); /* the sentence shows only the first note */
 	health__judge_status(facts, out);
 	health__judge_vitals(facts, out);
 	health__judge_mirror(facts, out);

@@ -14,6 +14,7 @@ void health__judge_kept(const struct census *c, struct health *h);
 void health__judge_placement(const struct census *c, struct health *h);
 void health__judge_tokens(const struct health_facts *f, struct health *h); /* needs the census */
 void health__judge_large_places(const struct health_facts *f, struct health *h); /* likewise */
+void health__judge_rotation(const struct health_facts *f, struct health *h);
 void health__judge_vitals(const struct health_facts *f, struct health *h);
 void health__judge_mirror(const struct health_facts *f, struct health *h);
 json_int_t health__vital(const struct health_facts *f, uint32_t node, const char *field); /* or 0 */

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <sys/resource.h>
 
+#include "kv/node/access/node_rotate.h"
 #include "kv/node/status/node_mirrors.h"
 #include "kv/site.h"
 
@@ -252,6 +253,7 @@ json_t *vitals_json(struct vitals *v, uint32_t window_s)
 	vitals_put(o, "doubt_group", now.doubt_group);
 	vitals_put(o, "conns", now.conns);
 	vitals_put(o, "conns_max", now.conns_max);
+	vitals_put(o, "rotation", kv_node_rotation(v->node));
 	put_disks(v, o);
 	put_files(v, o);
 	put_scrubs(v, o);

@@ -1,10 +1,11 @@
 /* KV_ROTATE: a node's part of the steps in kv/roster/rotation.h. */
+#include "kv/node/access/node_rotate.h"
+
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/node/access/node_passes.h"
 #include "kv/node/node_internal.h"
-#include "kv/roster/rotation.h"
 
 struct request {
 	struct kv_node *node;
@@ -23,6 +24,11 @@ static enum kv_rotation_stage stage_of(const struct kv_node *n)
 	if (!net_public_same(&keys->next, &n->roster.access.cluster))
 		return KV_ROTATION_PREPARED;
 	return keys->next_number ? KV_ROTATION_SWITCHED : KV_ROTATION_CONFIRMED;
+}
+
+enum kv_rotation_stage kv_node_rotation(const struct kv_node *n)
+{
+	return stage_of(n);
 }
 
 static bool has_saved(const struct kv_node *n)

@@ -86,8 +86,10 @@ test_the_old_key_grants_nothing_and_clients_follow() {
 	is_pinned web
 	px access grant user new | on new px access use
 	exits 1 'rotated already.*--finish' rotate
+	[[ $(px health --all) = *'rotation is unfinished'*--finish* ]]
 
 	pin=$(rotate --finish -o json | jq -r .pin)
+	[[ $(px health --all) != *rotation* ]]
 	never grep -e "$old" "$T"/data/n?/key
 	exits 1 "rotated its key.*access forget $old" on away px get greeting
 	on away px access forget "$old"
@@ -120,6 +122,7 @@ test_the_command_and_a_node_die_at_each_step() {
 		[ "$(cluster_key)" = "$old" ]
 	done
 	exits 1 'old key is still in force' rotate --finish
+	[[ $(px health --all) = *'rotation is incomplete'* ]]
 	for step in 5 6 7; do
 		cp "$T/data/n1/key" "$T/backup.key"
 		dies_at $step

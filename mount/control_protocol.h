@@ -31,6 +31,7 @@
  *     change KIND TYPE PATH       KIND: A, M, D or R; TYPE: d for a directory, else f
  *     group GID COUNT PATH        new files of another group have replaced so many of this one
  *     conflict WHY PATH           WHY: changed or locked
+ *     unchanged                   follows the conflicts of a view that has only read
  *     progress DONE TOTAL
  *     end ERROR TEXT              ERROR: the number of a code of base/err.h, 0 for success; TEXT: one
  *                                 sentence for the user that says what to do, or empty

@@ -195,12 +195,24 @@ static int touch(struct mount_view *v, struct msg *m)
 	return 0;
 }
 
+static int conclude(struct mount_channel *c, struct mount_view *v, bool commits, struct msg *m)
+{
+	const struct fs_view_report report = {put_conflict, put_progress, c};
+	struct fs_view_stats s;
+	int err;
+
+	fs_view_stats_get(v->view, &s);
+	err = commits ? mount__view_commit(v, &report, m) : mount__view_validate(v, &report, m);
+	if (err == ERR_CONFLICT && s.changed_keys == 0 && s.writers == 0)
+		put(c, "", "unchanged");
+	return err;
+}
+
 static int run_on_view(struct mount_channel *c, struct msg *m)
 {
 	enum { DIFF, REGROUPED, VALIDATE, TOUCH, COMMIT, ABORT };
 	static const char *const verbs[] = {"diff",  "regrouped", "validate",
 					    "touch", "commit",	  "abort"};
-	const struct fs_view_report report = {put_conflict, put_progress, c};
 	const char *id = NULL;
 	struct mount_view *v;
 	size_t verb = 0;
@@ -224,9 +236,9 @@ static int run_on_view(struct mount_channel *c, struct msg *m)
 	switch (verb) {
 	case DIFF: return diff(c, v, m);
 	case REGROUPED: return regrouped(c, v, m);
-	case VALIDATE: return mount__view_validate(v, &report, m);
+	case VALIDATE: return conclude(c, v, false, m);
 	case TOUCH: return touch(v, m);
-	case COMMIT: return mount__view_commit(v, &report, m);
+	case COMMIT: return conclude(c, v, true, m);
 	default: return mount__view_abort(v, m);
 	}
 }

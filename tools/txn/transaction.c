@@ -68,6 +68,7 @@ static void on_report(void *ctx, const char *kind, char *fields)
 		cli_error(0, "stopping the commit; another signal leaves without its result");
 	}
 	show_progress(t);
+	t->only_read |= strcmp(kind, "unchanged") == 0;
 	if (strcmp(kind, "conflict") != 0)
 		return;
 	o = json_object();
@@ -90,6 +91,7 @@ int transaction_ask(struct transaction *t, const char *verb)
 	t->committing = strcmp(verb, "commit") == 0;
 	t->asked_ns = mono_clock_ns();
 	t->percent = 0;
+	t->only_read = false;
 	if (ticks)
 		timer_settime(timer, 0, &seconds, NULL);
 	err = channel_ask(&t->channel, verb, t->id, on_report, t);
@@ -203,6 +205,12 @@ static void tell_conflicts(const struct transaction *t)
 	}
 	if (n >= FS_VIEW_CONFLICTS_MAX)
 		fputs("  and perhaps more\n", stderr);
+	if (t->only_read)
+		cli_error(0,
+			  "the transaction has only read, and a snapshot never conflicts: run `paxfs "
+			  "snapshot create NAME` as an admin, and read %s/snapshots/NAME "
+			  "(docs/use/transactions.md#read-many-files-as-of-one-moment)",
+			  t->mounts.control);
 }
 
 static void print_result(const struct transaction *t, int err, const char *outcome, int status)

@@ -24,6 +24,7 @@ struct transaction {
 	uint64_t asked_ns; /* of the request under way */
 	unsigned percent;
 	bool committing;
+	bool only_read; /* before the last conflict */
 };
 
 void transaction_release(struct transaction *t);

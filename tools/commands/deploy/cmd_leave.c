@@ -34,7 +34,39 @@ struct leave {
 	bool drains; /* the store has accepted that */
 	bool forgotten;
 	struct msg harm; /* of leaving without a drain */
+	struct keyring *keys; /* root's own; may be NULL */
+	bool knows_credential;
+	struct kv_pass credential; /* of root's key; number 0: it has none */
 };
+
+/* ---- root's key ---- */
+
+static void find_credential(struct leave *l, const struct kv_access *access)
+{
+	const struct kv_pass *p;
+	struct net_public key;
+
+	if (!l->keys || !l->keys->file.key)
+		return;
+	key = net_secret_public(l->keys->file.key);
+	p = kv_access_by_key(access, &key);
+	l->knows_credential = access->pass_count > 0;
+	if (p && p->state == KV_PASS_VALID)
+		l->credential = *p;
+}
+
+/* The key may be the only admin's, or serve a mount, so the command never deletes it. */
+static void tell_of_key(const struct leave *l)
+{
+	const struct kv_pass *p = &l->credential;
+
+	if (!l->keys || !l->keys->file.key || (l->knows_credential && !p->number))
+		return;
+	fprintf(stderr, "kept %s, which %s the role %s\n", l->keys->key_path,
+		p->number ? "has" : "may have", p->number ? kv_role_text(p->role, p) : "admin");
+	fprintf(stderr, "before you give this machine away, run `paxfs access revoke %s` as an admin "
+			"on another one\n", p->number ? p->name : "NAME");
+}
 
 /* ---- the store ---- */
 
@@ -110,6 +142,7 @@ static int ask_store(struct cli_session *session, void *ctx)
 	if (err)
 		return cli_reach_error(session, err, &m);
 	l->steering.session = session;
+	find_credential(l, &l->steering.census->roster.access);
 	rc = drain(l);
 	census_free(l->steering.census);
 	return rc;
@@ -254,6 +287,7 @@ static int leave_machine(const struct leave *l, int dir)
 		return CLI_FAILED;
 	if (n->blocks[0] && !node_data_is_blank(n->blocks))
 		fprintf(stderr, "kept %s, which may hold block files\n", n->blocks);
+	tell_of_key(l);
 	if (dir < 0)
 		return l->deletes
 			       ? cli_error(CLI_FAILED, "no data in %s: nothing is deleted", n->dir)
@@ -292,6 +326,7 @@ static int run(struct leave *l)
 		rc = check_nested(&l->service);
 	if (rc != CLI_OK)
 		return rc;
+	(void)keyring_open("", &l->keys, NULL);
 	if (!node_data_is_blank(l->service.dir)) /* else its disk may only be unmounted */
 		dir = open(l->service.dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (!service_has_file(l->service.dir, NODE_DATA_LEFT))
@@ -329,5 +364,6 @@ int cmd_leave(int argc, char **argv)
 	if (cli_parse(&line, argc, argv))
 		line.status = run(&l);
 	node_data_release(&l.data);
+	keyring_close(l.keys);
 	return line.status;
 }

@@ -81,8 +81,9 @@ int datadir__identity_write(struct datadir *d, uint32_t node, uint64_t birth, ui
 {
 	if (node == 0)
 		return msg_set(m, ERR_INVAL,
-			       "%s is empty: a new node needs --id or --join; for an existing one, "
-			       "mount its --data disk",
+			       "%s is empty: for an existing node, mount its --data disk, or follow "
+			       "docs/recover/dead-disk.md if that is lost; a new node needs "
+			       "--id or --join",
 			       d->path);
 	d->birth = birth ? birth : 1; /* 0 stands for "unknown" */
 	d->created_ns = wall_ns;

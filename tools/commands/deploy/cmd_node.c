@@ -646,6 +646,8 @@ int cmd_node(int argc, char **argv)
 		rc = node_data_become_owner(r.args.cfg.dir, r.args.mountpoint != NULL);
 	if (rc == CLI_OK)
 		rc = node_successor_prepare(&r.args.cfg, &r.args.successor);
+	if (rc == CLI_OK && !r.args.cfg.token)
+		rc = node_data_check_service(r.args.cfg.dir);
 	if (rc != CLI_OK)
 		return rc;
 	if (r.args.successor.exists)

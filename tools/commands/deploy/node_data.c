@@ -20,6 +20,7 @@
 #include "tools/cli/caller.h"
 #include "tools/cli/node_service.h"
 #include "tools/cli/own_node.h"
+#include "tools/commands/deploy/service.h"
 
 int node_data_read(const char *dir, struct node_data *out, struct msg *m)
 {
@@ -60,6 +61,23 @@ void node_data_extend_pin(const char *known, const char *more)
 		    pins_extend(&k->pins, p, more))
 			(void)pin_save(p, k->dir, NULL);
 	keyring_close(k);
+}
+
+/* A new disk still belongs to root, and `readdress` may have given the service a --join. The node
+ * would complain of those. */
+int node_data_check_service(const char *dir)
+{
+	struct node_service n;
+
+	if (!service_is_self() || service_has_file(dir, "node") || service_has_file(dir, "key") ||
+	    service_has_file(dir, "cluster") || (access(dir, X_OK) != 0 && errno != ENOENT) ||
+	    !node_service_of_dir(dir, &n))
+		return CLI_OK;
+	return cli_error(CLI_FAILED,
+			 "%s holds no node: mount its disk. If that disk is lost, get a token from "
+			 "`paxfs access grant node NAME`, and give it to `paxfs join --data %s` "
+			 "(docs/recover/dead-disk.md)",
+			 dir, dir);
 }
 
 /* ---- deleting ---- */

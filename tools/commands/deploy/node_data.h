@@ -38,4 +38,8 @@ int node_data_delete_blocks(int dir_fd, const char *link, uid_t uid, struct msg 
 int node_data_become_owner(const char *dir, bool mounts);
 void node_data_advise_owner(const char *dir, struct msg *m); /* adds to a failure of the start */
 
+/* Fails with advice if this process is the service of `setup` or `join`, and @dir has lost its node.
+ * Returns an exit code. */
+int node_data_check_service(const char *dir);
+
 #endif

@@ -82,7 +82,7 @@ static bool start_with(const struct node_service *n, const char *text, bool chan
 	if (changes && !(service_ctl("stop", n->unit) &&
 			 settings_file_replace(n->drop_ins, NODE_SERVICE_DROP_IN, text) == CLI_OK))
 		return false;
-	return service_ctl("daemon-reload", NULL) && service_ctl("start", n->unit);
+	return service_ctl("daemon-reload", NULL) && service_start(n->unit) == 0;
 }
 
 static int restart(const struct readdress *r)

@@ -348,6 +348,8 @@ static void give_back_directory(const struct setup *s)
 			s->node.dir);
 		return;
 	}
+	if (service_has_file(s->node.drop_ins, NODE_SERVICE_DROP_IN)) /* its start may be pending */
+		(void)service_ctl("stop", s->node.unit);
 	if (!s->token_file)
 		unpin(s);
 	(void)node_data_delete_blocks(s->data_dir.fd, BLOCK_DIR_LINK, s->uid, NULL);
@@ -467,7 +469,7 @@ static char *drop_in_text(const struct node_service *n)
 				       n->blocks, n->blocks, n->blocks);
 	char *text = mem_must_printf("[Unit]\nRequiresMountsFor=%s\n\n"
 				     "[Service]\nType=notify\nTimeoutStartSec=infinity\n"
-				     "ReadWritePaths=%s\nExecStart=" NODE_SERVICE_START
+				     "ReadWritePaths=-%s\nExecStart=" NODE_SERVICE_START
 				     "%s --data %s $OPTIONS\n%s",
 				     n->dir, n->dir, n->address, n->dir, n->blocks[0] ? blocks : "");
 
@@ -513,6 +515,8 @@ static int install(struct setup *s)
 			s->node.dir, s->node.blocks[0] ? " and " : "", s->node.blocks);
 		rc = service_install(s->node.unit, files, 2);
 	}
+	if (rc == CLI_OK)
+		(void)service_needs_restart(s->node.unit, s->node.settings, "OPTIONS");
 	if (rc != CLI_OK && s->data_dir.was_blank && !service_ctl("is-active", s->node.unit))
 		give_back_directory(s);
 	if (s->data_dir.fd >= 0)
@@ -661,7 +665,7 @@ int cmd_setup(int argc, char **argv)
 		 .set = &s.standby, .commands = "setup"},
 		{"--label KEY=VALUE", "copies avoid nodes with the same label, like rack=a",
 		 .take = node_service_take_label, .to = &s.label},
-		{CLI_TIMEOUT("give up after this time (default 30s; 0: never)", &o->timeout_ns),
+		{CLI_TIMEOUT("limit for each step (default 30s; 0: none)", &o->timeout_ns),
 		 .set = &o->timeout_given},
 		{CLI_OUTPUT("", &o->json)},
 		{0}};
@@ -675,6 +679,7 @@ int cmd_setup(int argc, char **argv)
 		return cli_usage("join",
 				 "give the token on standard input: others can see arguments");
 	s.access.result = json_object();
+	service_limit_starts(o->timeout_ns);
 	rc = run(&s);
 	kv_token_release(&s.token);
 	json_decref(s.access.result);

@@ -1,9 +1,5 @@
 #include "tools/commands/deploy/data_disks.h"
 
-#include <sys/mman.h>
-#include <unistd.h>
-
-#include "base/child.h"
 #include "base/mem.h"
 #include "tools/cli/cli.h"
 #include "tools/commands/deploy/service.h"
@@ -11,15 +7,10 @@
 /* systemctl takes a directory for its mount unit. Lines of fstab have a unit file, too. */
 static bool has_unit_file(const char *dir)
 {
-	const char *argv[] = {"systemctl", "show", "--value", "--property=FragmentPath", dir, NULL};
-	int out = memfd_create("unit", MFD_CLOEXEC);
-	char first = '\0';
-	bool has;
+	char *path = service_property(dir, "FragmentPath");
+	bool has = path[0] == '/';
 
-	if (out < 0)
-		return false;
-	has = child_run(argv, out, CHILD_SAME) >= 0 && pread(out, &first, 1, 0) == 1 && first == '/';
-	close(out);
+	mem_free(path);
 	return has;
 }
 
@@ -34,7 +25,7 @@ int data_disks_mount(const char *path)
 
 		len += 1 + strcspn(path + len + 1, "/");
 		dir = mem_must_printf("%.*s", (int)len, path);
-		if (has_unit_file(dir) && !service_ctl("start", dir))
+		if (has_unit_file(dir) && service_start(dir) != 0)
 			rc = cli_error(CLI_FAILED, "cannot mount %s: see `systemctl status %s`",
 				       dir, dir);
 		mem_free(dir);

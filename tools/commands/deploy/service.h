@@ -4,6 +4,7 @@
 #define PAXFS_TOOLS_COMMANDS_SERVICE_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #include "tools/cli/settings_file.h"
 
@@ -15,6 +16,13 @@ struct service_file { /* all borrowed */
 int service_check(const char *unit); /* the caller is root, and systemd runs and knows the unit */
 bool service_ctl(const char *verb,
 		 const char *unit); /* systemctl has succeeded; @unit may be NULL */
+/* If the start takes long, this says what systemd waits for. ERR_TIMEOUT, which it has told: the
+ * start goes on in systemd. ERR_IO: the unit has failed. */
+int service_start(const char *unit);
+void service_limit_starts(uint64_t timeout_ns); /* of each later start; 0, the default: no limit */
+char *service_property(const char *unit, const char *name); /* the caller's; "" if it cannot */
+/* True, with advice: @unit runs with another value of @key than its file @settings has now. */
+bool service_needs_restart(const char *unit, const char *settings, const char *key);
 bool service_start_soon(const char *unit); /* does not wait for the unit */
 /* Asks systemd to move this process into a scope that stops like a network mount. The scope gets
  * SIGTERM then, but no SIGKILL. */

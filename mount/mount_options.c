@@ -7,6 +7,7 @@
 #include "base/parse.h"
 #include "base/timeouts.h"
 #include "mount/mount_internal.h"
+#include "mount/mount_remount.h"
 
 #define DEFERRAL_NS	  (900 * NS_PER_S) /* queue and locks outlast a network cut of this length */
 
@@ -344,4 +345,68 @@ int mount_options_parse(struct mount_options *o, const char *list, struct msg *m
 			       "option export needs cache=strict: NFS and SMB servers acknowledge "
 			       "changes without fsync");
 	return err;
+}
+
+/* ---- remounts ---- */
+
+static bool same_text(const char *a, const char *b)
+{
+	return a && b ? strcmp(a, b) == 0 : a == b;
+}
+
+static bool same_options(const struct mount_options *a, const struct mount_options *b)
+{
+	const char *x = (const char *)a, *y = (const char *)b;
+
+	for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++)
+		if (x[flags[i].offset] != y[flags[i].offset])
+			return false;
+	for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++) {
+		bool is_wide = numbers[i].rule.kind == PARSE_DURATION;
+		size_t size = is_wide ? sizeof(uint64_t) : sizeof(uint32_t);
+
+		if (memcmp(x + numbers[i].offset, y + numbers[i].offset, size) != 0)
+			return false;
+	}
+	return a->cache_close == b->cache_close && a->cache_fsync == b->cache_fsync &&
+	       a->noatime == b->noatime && a->strictatime == b->strictatime && a->sync == b->sync &&
+	       a->dirsync == b->dirsync && a->has_session_timeout == b->has_session_timeout &&
+	       same_text(a->snapshot, b->snapshot) && same_text(a->subdir, b->subdir) &&
+	       same_text(a->control_dir, b->control_dir) && same_text(a->key_file, b->key_file) &&
+	       same_text(a->metrics, b->metrics) && same_text(a->fsname, b->fsname);
+}
+
+/* Options that exclude each other are set all the same. */
+static bool has_effect(const char *running, bool of_root, const char *item, const char *rest)
+{
+	struct mount_options with, without;
+	struct msg m;
+	bool same;
+
+	mount_options_default(&with, of_root);
+	without = with;
+	(void)mount_options_parse(&with, running, &m);
+	(void)mount_options_parse(&with, item, &m);
+	(void)mount_options_parse(&with, rest, &m);
+	(void)mount_options_parse(&without, running, &m);
+	(void)mount_options_parse(&without, rest, &m);
+	same = same_options(&with, &without);
+	mount_options_release(&with);
+	mount_options_release(&without);
+	return !same;
+}
+
+bool mount_remount_leaves(const char *running, bool of_root, const char *item, const char *rest)
+{
+	static const char *const applied[] = {"ro",    "rw",   "suid",   "nosuid", "dev",
+					      "nodev", "exec", "noexec", NULL};
+	/* mount(8) adds these from the mount table. */
+	static const char *const shown[] = {"relatime", "allow_other", "default_permissions", NULL};
+
+	if (parse_keyword(applied, "", item, NULL) >= 0)
+		return false;
+	if (running)
+		return has_effect(running, of_root, item, rest);
+	return !for_mount_only(item) && !without_effect(item) &&
+	       parse_keyword(shown, "", item, NULL) < 0;
 }

@@ -245,7 +245,7 @@ static int run_command(struct mount_args *a)
 
 		a->named = address_list_with_ports(a->source);
 		store = client_options(a);
-		rc = persist_install(a->mountpoint, a->typed_options, &store);
+		rc = persist_install(a->mountpoint, a->typed_options, &store, !a->found);
 	}
 	if (rc != CLI_OK && is_new)
 		(void)rmdir(a->mountpoint);
@@ -408,7 +408,7 @@ int cmd_mount_helper(int argc, char **argv)
 	if (rc == -1) {
 		rc = MOUNT_OK;
 	} else if (rc == 0 && !fake) {
-		err = again ? remount(a.mountpoint, &a.options, &m) : run(&a, &m);
+		err = again ? remount(a.mountpoint, &a.options, a.typed_options, &m) : run(&a, &m);
 		if (err) {
 			(void)tell(&a, err, &m);
 			rc = err == ERR_NOMEM ? MOUNT_SYSTEM : MOUNT_FAILED;

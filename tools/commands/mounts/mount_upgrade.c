@@ -5,10 +5,12 @@
 #include <limits.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/mem.h"
 #include "base/u64.h"
 #include "base/version.h"
 #include "mount/handover/anchor_parent.h"
@@ -16,6 +18,7 @@
 #include "mount/mount.h"
 #include "tools/cli/cli.h"
 #include "tools/cli/queue_watch.h"
+#include "tools/commands/mounts/persist.h"
 #include "tools/output/json_out.h"
 #include "tools/output/screen.h"
 #include "tools/txn/mount_table.h"
@@ -27,6 +30,7 @@ struct found {
 	int socket;
 	bool shares_root;
 	unsigned long long started_ns;
+	pid_t pid;
 };
 
 /* A mount's id belongs to one namespace, and its path starts at the process's root. /proc/PID/root
@@ -54,7 +58,7 @@ static void try_anchor(const struct mount_row *row, unsigned long long started_n
 	if (fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_PASSCRED, &(int){1}, sizeof(int)) == 0 &&
 	    connect(fd, (struct sockaddr *)&address, len) == 0 &&
 	    getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &peer_len) == 0 && peer.uid == row->owner) {
-		struct found it = {fd, shares_root(peer.pid), started_ns};
+		struct found it = {fd, shares_root(peer.pid), started_ns, peer.pid};
 
 		if (it.shares_root == best->shares_root ? started_ns > best->started_ns
 							: it.shares_root) {
@@ -80,6 +84,42 @@ static struct found find_anchor(const struct mount_row *row)
 	if (f)
 		(void)fclose(f);
 	return best;
+}
+
+/* mount_daemon_run() has made the command line. NULL: the process is no server. */
+static char *options_of_server(const char *pid)
+{
+	char *path = mem_must_printf("/proc/%s/cmdline", pid), *word = NULL, *options = NULL;
+	bool is_server = false, follows = false;
+	FILE *f = fopen(path, "re");
+	size_t size = 0;
+
+	while (f && !options && getdelim(&word, &size, '\0', f) > 0) {
+		options = follows ? mem_must_strdup(word) : NULL;
+		is_server |= strcmp(word, "--anchor-cwd") == 0;
+		follows = is_server && strcmp(word, "-o") == 0;
+	}
+	if (f)
+		(void)fclose(f);
+	free(word);
+	mem_free(path);
+	return options;
+}
+
+char *mount_upgrade_options(const struct mount_row *row)
+{
+	struct found anchor = find_anchor(row);
+	char path[64], child[16], *options = NULL;
+	FILE *f;
+
+	anchor_close(&anchor.socket);
+	snprintf(path, sizeof(path), "/proc/%d/task/%d/children", (int)anchor.pid, (int)anchor.pid);
+	f = fopen(path, "re");
+	while (f && !options && fscanf(f, "%15s", child) == 1)
+		options = options_of_server(child);
+	if (f)
+		(void)fclose(f);
+	return options;
 }
 
 static int tell_no_anchor(const struct mount_row *row)
@@ -180,6 +220,7 @@ static int upgrade_row(const struct mount_upgrade *u, const struct mount_row *ro
 				 row->place);
 	if (err)
 		return cli_error(CLI_FAILED, CANNOT "the mount has ended", row->place);
+	persist_warn_of_edits(row->place);
 	return report(u, row->place, &in.packet);
 }
 

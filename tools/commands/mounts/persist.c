@@ -51,6 +51,9 @@ static void log_death(const char *path)
 
 /* ---- paxfs-mount@.service ---- */
 
+#define KEYS 3u
+static const char *const keys[KEYS] = {"OPTIONS", "PAXFS_KEY_DIR", "PAXFS_KEY_FILE"};
+
 struct plan {
 	char unit[NAME_MAX + 1], name[NAME_MAX + 1];
 	char settings[3 * PATH_MAX]; /* all but the addresses, which change as the store grows */
@@ -81,26 +84,82 @@ static bool add_setting(struct plan *p, const char *name, const char *value)
 		(size_t)snprintf(p->settings + len, left, "%s='%s'\n", name, value) < left);
 }
 
-static int make_plan(struct plan *p, const char *path, const char *options)
+/* @real is canonical. */
+static bool name_service(struct plan *p, const char *real)
 {
-	char real[PATH_MAX], instance[INSTANCE_MAX];
+	char instance[INSTANCE_MAX];
 
-	*p = (struct plan){.file = {.dir = SERVICE_SETTINGS, .name = p->name}};
-	if (!add_setting(p, "OPTIONS", options) ||
-	    !add_setting(p, "PAXFS_KEY_DIR", getenv("PAXFS_KEY_DIR")) ||
-	    !add_setting(p, "PAXFS_KEY_FILE", getenv("PAXFS_KEY_FILE")))
-		return cli_usage("mount",
-				 "--persist cannot record a value with a quote or newline");
-	if ((mkdir(path, 0755) != 0 && errno != EEXIST) || !realpath(path, real))
-		return cli_error(CLI_FAILED, "mount point %s: %s", path, strerror(errno));
 	if (!escape(real, instance))
-		return cli_error(CLI_FAILED, "systemd cannot name a service after %s", real);
+		return false;
 	snprintf(p->unit, sizeof(p->unit), "paxfs-mount@%s.service", instance);
 	snprintf(p->name, sizeof(p->name), "mount-%s.conf", instance);
 	/* EnvironmentFile= is a pattern of glob(3), in which a backslash only quotes. */
 	for (char *at = p->name; (at = strchr(at, '\\')) != NULL;)
 		memmove(at, at + 1, strlen(at));
-	return service_check_file(&p->file, p->settings);
+	return true;
+}
+
+static int check_setting(const struct plan *p, const char *key, const char *wanted)
+{
+	char *value = settings_file_value(SERVICE_SETTINGS, p->name, key);
+	int rc = CLI_OK;
+
+	if (strcmp(value, wanted) != 0)
+		rc = cli_error(CLI_FAILED,
+			       SERVICE_SETTINGS "/%s has other settings, %s='%s': to change them, write "
+						"%s='%s' there, and run `systemctl restart '%s'`",
+			       p->name, key, value, key, wanted, p->unit);
+	mem_free(value);
+	return rc;
+}
+
+static int make_plan(struct plan *p, const char *path, const char *options)
+{
+	const char *values[KEYS] = {options, getenv(keys[1]), getenv(keys[2])};
+	char real[PATH_MAX];
+
+	*p = (struct plan){.file = {.dir = SERVICE_SETTINGS, .name = p->name}};
+	for (unsigned i = 0; i < KEYS; i++)
+		if (!add_setting(p, keys[i], values[i]))
+			return cli_usage("mount",
+					 "--persist cannot record a value with a quote or newline");
+	if ((mkdir(path, 0755) != 0 && errno != EEXIST) || !realpath(path, real))
+		return cli_error(CLI_FAILED, "mount point %s: %s", path, strerror(errno));
+	if (!name_service(p, real))
+		return cli_error(CLI_FAILED, "systemd cannot name a service after %s", real);
+	for (unsigned i = 0; i < KEYS && service_has_file(SERVICE_SETTINGS, p->name); i++)
+		if (check_setting(p, keys[i], values[i] ? values[i] : "") != CLI_OK)
+			return CLI_FAILED;
+	return CLI_OK;
+}
+
+static bool needs_restart(const struct plan *p)
+{
+	for (unsigned i = 0; i < KEYS; i++)
+		if (service_needs_restart(p->unit, p->name, keys[i]))
+			return true;
+	return false;
+}
+
+void persist_warn_of_edits(const char *place)
+{
+	struct plan p;
+
+	if (name_service(&p, place) && service_has_file(SERVICE_SETTINGS, p.name))
+		(void)needs_restart(&p);
+}
+
+void persist_advise_option(const char *place, struct msg *out)
+{
+	struct plan p;
+
+	if (name_service(&p, place) && service_has_file(SERVICE_SETTINGS, p.name))
+		msg_set(out, 0,
+			"put it into OPTIONS in " SERVICE_SETTINGS "/%s, and run "
+			"`systemctl restart '%s'`",
+			p.name, p.unit);
+	else
+		msg_set(out, 0, "unmount %s, and mount it with that option", place);
 }
 
 int persist_prepare(const char *path, const char *options)
@@ -124,19 +183,24 @@ static int learn_cluster(struct cli_session *s, void *id)
 
 /* A rebuilt store may have the old addresses, and a store that has moved has none of them. Files
  * of version 0.4.0 have no id. */
-static int follow_same_store(const struct plan *p, const char *endpoints, const char *cluster)
+static int follow_same_store(const struct plan *p, const char *endpoints, const char *cluster,
+			     bool typed)
 {
-	char *text = settings_file_read(p->file.dir, p->name), old[4096], old_cluster[33];
-	int found = sscanf(text, "ENDPOINTS='%4095[^']' CLUSTER='%32[^']", old, old_cluster);
-	bool moved = found > 0 && !address_list_overlaps(old, endpoints);
+	char *old = settings_file_value(p->file.dir, p->name, "ENDPOINTS");
+	char *old_cluster = settings_file_value(p->file.dir, p->name, "CLUSTER");
+	bool moved = !address_list_overlaps(old, endpoints);
+	int rc = CLI_OK;
 
-	mem_free(text);
-	if (found == 2 ? strcmp(old_cluster, cluster) != 0 : moved)
-		return cli_error(CLI_FAILED,
-				 "%s/%s names another store, at %s: to replace it, run `systemctl "
-				 "stop '%s' && rm %s/%s`, and repeat this command",
-				 p->file.dir, p->name, old, p->unit, p->file.dir, p->name);
-	return moved ? settings_file_replace(p->file.dir, p->name, p->file.text) : CLI_OK;
+	if (old_cluster[0] ? strcmp(old_cluster, cluster) != 0 : moved && old[0])
+		rc = cli_error(CLI_FAILED,
+			       "%s/%s names another store, at %s: to replace it, run `systemctl "
+			       "stop '%s' && rm %s/%s`, and repeat this command",
+			       p->file.dir, p->name, old, p->unit, p->file.dir, p->name);
+	else if (moved || typed)
+		rc = settings_file_set(p->file.dir, p->name, "ENDPOINTS", endpoints);
+	mem_free(old_cluster);
+	mem_free(old);
+	return rc;
 }
 
 /* A mount that has lost its store would let the lookup wait for ever. */
@@ -162,6 +226,8 @@ static int start_mount(struct plan *p, const char *path, uint64_t timeout_ns)
 			CLI_FAILED,
 			"the mount on %s does not reach this store: run `systemctl restart '%s'`",
 			path, p->unit);
+	if (runs && needs_restart(p))
+		return CLI_FAILED;
 	bare = runs ? -1 : open(path, O_RDONLY | O_CLOEXEC);
 	if (bare >= 0 && set_immutable(bare, true))
 		fprintf(stderr, "made the bare directory %s immutable\n", path);
@@ -175,7 +241,8 @@ static int start_mount(struct plan *p, const char *path, uint64_t timeout_ns)
 	return rc;
 }
 
-int persist_install(const char *path, const char *options, const struct cli_client_options *store)
+int persist_install(const char *path, const char *options, const struct cli_client_options *store,
+		    bool typed)
 {
 	char cluster[33], *text;
 	struct plan p;
@@ -187,7 +254,8 @@ int persist_install(const char *path, const char *options, const struct cli_clie
 		return rc;
 	p.file.text = text = mem_must_printf("ENDPOINTS='%s'\nCLUSTER='%s'\n%s", store->endpoints,
 					     cluster, p.settings);
-	rc = follow_same_store(&p, store->endpoints, cluster);
+	if (service_has_file(p.file.dir, p.name))
+		rc = follow_same_store(&p, store->endpoints, cluster, typed);
 	if (rc == CLI_OK)
 		rc = start_mount(&p, path, store->timeout_ns);
 	mem_free(text);

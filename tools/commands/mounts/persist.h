@@ -5,11 +5,18 @@
 #include <stdbool.h>
 
 struct cli_client_options;
+struct msg;
 
 /* `mount --persist`. The first makes the directory, and refuses before a token is spent. Both
- * return an exit code, and have told any failure. */
+ * return an exit code, and have told any failure. @typed: the addresses replace recorded ones. */
 int persist_prepare(const char *path, const char *options);
-int persist_install(const char *path, const char *options, const struct cli_client_options *store);
+int persist_install(const char *path, const char *options, const struct cli_client_options *store,
+		    bool typed);
+
+/* For the running mount on @place, a canonical path. The first warns if the file of its service has
+ * settings that are not in force. The second says how that mount gets another option. */
+void persist_warn_of_edits(const char *place);
+void persist_advise_option(const char *place, struct msg *out);
 
 /* For a service that systemd has restarted: removes the dead mount, if there is one. */
 void persist_clear(const char *path);

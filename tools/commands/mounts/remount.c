@@ -6,19 +6,49 @@
 #undef BLOCK_SIZE /* of <linux/fs.h> */
 
 #include "base/err.h"
+#include "base/mem.h"
+#include "mount/mount_remount.h"
 #include "mount/mount_row.h"
+#include "tools/cli/cli.h"
+#include "tools/commands/mounts/mount_upgrade.h"
+#include "tools/commands/mounts/persist.h"
 #include "tools/commands/mounts/remount.h"
 
-static bool paxfs_on(const char *path)
+/* The last one is on top. */
+static struct mount_row row_at(const char *path)
 {
-	bool found = false;
+	struct mount_row top = {.place = path};
 
-	for (struct mount_scan s = {0}; mount_scan_next(&s);)
-		if (strcmp(s.row.place, path) == 0) /* the last one is on top */
-			found = s.row.paxfs;
-	return found;
+	for (struct mount_scan s = {0}; mount_scan_next(&s);) {
+		if (strcmp(s.row.place, path) != 0)
+			continue;
+		top.paxfs = s.row.paxfs;
+		top.device = s.row.device;
+		top.owner = s.row.owner;
+	}
+	return top;
 }
 
+static bool has_sync(const char *list)
+{
+	struct mount_options o = {0};
+
+	(void)mount_options_parse(&o, list, &(struct msg){""});
+	mount_options_release(&o);
+	return o.sync;
+}
+
+static void warn_of_options(const struct mount_row *row, const char *running, const char *rest)
+{
+	struct msg step;
+
+	persist_advise_option(row->place, &step);
+	for (char *item; (item = mount_options_next(&rest)) != NULL; mem_free(item))
+		if (mount_remount_leaves(running, row->owner == 0, item, rest))
+			cli_error(0, "warning: a remount does not apply %s: %s", item, step.text);
+}
+
+/* Without a flag for access times, the kernel keeps the one that it has. */
 static unsigned long flags_of(const struct mount_options *o)
 {
 	unsigned long f = MS_REMOUNT;
@@ -27,7 +57,6 @@ static unsigned long flags_of(const struct mount_options *o)
 	f |= o->suid ? 0 : MS_NOSUID;
 	f |= o->dev ? 0 : MS_NODEV;
 	f |= o->exec ? 0 : MS_NOEXEC;
-	f |= o->noatime ? MS_NOATIME : 0;
 	return f;
 }
 
@@ -41,15 +70,11 @@ static int change(const char *path, unsigned long flags, struct msg *m)
 	return msg_set(m, err_from_errno(errno), "cannot remount %s: %s", path, strerror(errno));
 }
 
-int remount(const char *path, const struct mount_options *o, struct msg *m)
+static int apply(const char *path, unsigned long flags, struct msg *m)
 {
-	unsigned long flags = flags_of(o);
-	int err;
+	int err = change(path, flags, m);
 
-	if (!paxfs_on(path))
-		return msg_set(m, ERR_NOT_FOUND, "%s is not a mount of paxfs", path);
-	err = change(path, flags, m);
-	if (err || o->read_only)
+	if (err || flags & MS_RDONLY)
 		return err;
 	/* a change of nothing: is it the process behind the mount that refuses it? */
 	if (lremovexattr(path, "user.paxfs.none") != 0 && errno == EROFS) {
@@ -58,4 +83,21 @@ int remount(const char *path, const struct mount_options *o, struct msg *m)
 			       "%s was mounted read-only: unmount it and mount it again", path);
 	}
 	return 0;
+}
+
+int remount(const char *path, const struct mount_options *o, const char *typed, struct msg *m)
+{
+	struct mount_row row = row_at(path);
+	char *running;
+	int err;
+
+	if (!row.paxfs)
+		return msg_set(m, ERR_NOT_FOUND, "%s is not a mount of paxfs", path);
+	running = mount_upgrade_options(&row);
+	/* The kernel would clear this flag. */
+	err = apply(path, flags_of(o) | (has_sync(running ? running : typed) ? MS_SYNCHRONOUS : 0), m);
+	if (!err)
+		warn_of_options(&row, running, typed);
+	mem_free(running);
+	return err;
 }

@@ -6,7 +6,8 @@
 #include "mount/mount.h"
 
 /* ro, rw, suid, dev, exec and their opposites, of the paxfs mounted on @path. ERR_NOT_FOUND: none is;
- * ERR_READ_ONLY: rw, but the mount was made read-only, in the process that serves it, too. */
-int remount(const char *path, const struct mount_options *o, struct msg *m);
+ * ERR_READ_ONLY: rw, but the mount was made read-only, in the process that serves it, too.
+ * Warns of each other option in @typed, the text of @o, that is not in force. */
+int remount(const char *path, const struct mount_options *o, const char *typed, struct msg *m);
 
 #endif

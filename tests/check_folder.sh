@@ -68,7 +68,7 @@ choose_stores() {
 	mount/views | tools/txn) system=(txn) ;;
 	mount*) system=(pages names cache_close) ;;
 	observe/console/page) system=(console) ;;
-	tools/backup | tools/commands/snapshots) system=(backup snapshots) ;;
+	tools/backup | tools/commands/snapshots) system=(backup backup_dir snapshots) ;;
 	tools/keys | tools/commands/access) system=(closed rotate) ;;
 	tools/commands/cluster) system=(cli machines scrub) ;;
 	tools/commands/mirror) system=(follow) ;;

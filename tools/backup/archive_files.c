@@ -190,8 +190,8 @@ static int open_existing(struct archive_output *o, bool is_link, struct msg *m)
 		st = (struct stat){.st_mode = S_IFREG};
 	if (S_ISDIR(st.st_mode))
 		return msg_set(m, ERR_IS_DIR,
-			       "%s is a directory: name a new file, such as %s%sbackup.tar", o->path,
-			       o->path, o->path[len - 1] == '/' ? "" : "/");
+			       "%s is a directory: use --dir, or a new file such as %s%sbackup.tar",
+			       o->path, o->path, o->path[len - 1] == '/' ? "" : "/");
 	if (S_ISFIFO(st.st_mode) || S_ISCHR(st.st_mode))
 		o->fd = open(o->path, O_WRONLY | O_CLOEXEC | O_NOCTTY);
 	else if (!is_link && S_ISREG(st.st_mode))

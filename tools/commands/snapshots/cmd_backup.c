@@ -1,6 +1,5 @@
 /* `paxfs backup` and `paxfs restore`. */
 #include <stdio.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -11,10 +10,12 @@
 #include "kv/snapshots.h"
 #include "observe/health/status_size.h"
 #include "tools/backup/archive_files.h"
-#include "tools/backup/backup.h"
+#include "tools/backup/backup_dir.h"
 #include "tools/cli/mounted.h"
 #include "tools/cli/snapshot_use.h"
 #include "tools/commands/commands.h"
+#include "tools/commands/snapshots/backup_paths.h"
+#include "tools/commands/snapshots/backup_report.h"
 #include "tools/commands/snapshots/omissions.h"
 #include "tools/output/json_out.h"
 #include "tools/output/progress_line.h"
@@ -23,18 +24,23 @@
 static const char backup_help[] =
 	"usage: paxfs backup FILE|- [--base EARLIER_FILE] [--snapshot NAME]\n"
 	"                    [--path DIR] [--compress gzip|zstd] [--blocks]\n"
-	"       paxfs backup --verify FILE [INCREMENTAL...]\n\n"
+	"       paxfs backup --dir DIR [--keep N] [--full-every N] [OPTIONS]\n"
+	"       paxfs backup --verify DIR | FILE [INCREMENTAL...]\n\n"
 	"Writes all files of the store, as they are at one moment, to a new archive or to\n"
 	"standard output. Any tar unpacks a full backup. See also paxfs restore.\n"
+	"paxfs-backup@DIR.timer runs the second form every night.\n"
 	"Exit status 4: the archive is usable, but omits the entries that are named.\n\n";
 
 static const char restore_help[] =
-	"usage: paxfs restore FULL [INCREMENTAL...] [--path PATH] [--into PATH]\n"
+	"usage: paxfs restore DIR | FULL [INCREMENTAL...] [--path PATH] [--into PATH]\n"
 	"                     [--skip-damaged]\n\n"
 	"Checks the archives of paxfs backup, then makes the files of the last one in an\n"
 	"empty directory. It never replaces a file. To restore from a snapshot, see paxfs\n"
-	"snapshot. Exit status 4: the backup omits the entries that are named.\n\n";
+	"snapshot. Exit status 4: the backup omits the entries that are named.\n"
+	"DIR is a directory of backup --dir, and stands for its newest backup. A folder\n"
+	"or one archive in it selects another backup.\n\n";
 
+#define FULL_EVERY 7u
 #define TICK_NS	   (100 * NS_PER_MS)
 #define SILENCE_NS NS_PER_S /* before the first line of progress */
 #define SLOT_SHIFT 48u	    /* a backup's id begins with the slot of its witness */
@@ -52,6 +58,10 @@ struct backup_args {
 	uint32_t count;
 	struct archive_output *output;
 	struct omissions omissions;
+	struct backup_chains chains; /* that are read */
+	struct backup_dir dir;	     /* of --dir */
+	uint32_t full_every;
+	json_t *archives, *removed;
 
 	struct backup_progress progress;
 	struct progress_line line;
@@ -104,73 +114,25 @@ static struct backup_progress *phase(struct backup_args *a, const char *doing, u
 	return &a->progress;
 }
 
-static json_t *describe_json(const struct backup_file *f)
+/* Adds the open archives to those of earlier calls. */
+static void list_archives(struct backup_args *a)
 {
-	const struct backup_head *h = &f->head;
-	char store[33], id[17], base[17], path[BACKUP_PATH_SIZE + 1];
-	json_t *o;
-
-	cluster_id_text(h->store, store);
-	snprintf(id, sizeof(id), "%016llx", (unsigned long long)h->id);
-	snprintf(base, sizeof(base), "%016llx", (unsigned long long)h->base);
-	o = json_pack("{ss ss ss? sI ss sI sI sI sI sI sI sI}", "kind", h->base ? "incremental" : "full",
-		      "id", id, "base", h->base ? base : NULL, "sequence", (json_int_t)h->sequence,
-		      "store", store, "cluster_number", (json_int_t)h->cluster_number, "time_ns",
-		      (json_int_t)h->time_ns, "entries", (json_int_t)h->entries, "bytes",
-		      (json_int_t)h->bytes, "stored_files", (json_int_t)h->stored_files, "stored_bytes",
-		      (json_int_t)h->stored_bytes, "archive_bytes", (json_int_t)f->size);
-	json_put_text(o, "file", f->name);
-	snprintf(path, sizeof(path), "/%s", h->path);
-	json_put_text(o, "path", path);
-	json_object_set_new(o, "compression", json_pack("s?", f->compression));
-	json_object_set_new(o, "omissions", json_integer((json_int_t)h->omissions));
-	json_object_set_new(o, "blocks", json_boolean(h->snapshot));
-	return o;
-}
-
-static void describe(const struct backup_file *f, const char *verdict)
-{
-	const struct backup_head *h = &f->head;
-	time_t seconds = (time_t)(h->time_ns / NS_PER_S);
-	char time[32], all[16], stored[16];
-	struct tm tm;
-
-	strftime(time, sizeof(time), "%Y-%m-%d %H:%M:%S", localtime_r(&seconds, &tm));
-	status_size(all, h->bytes);
-	status_size(stored, h->stored_bytes);
-	screen_put(stdout, f->name, SCREEN_ANY);
-	if (h->base)
-		printf(": %sincremental backup number %u", verdict, h->sequence);
-	else
-		printf(": %sfull backup", verdict);
-	if (*h->path) {
-		fputs(" (/", stdout);
-		screen_put(stdout, h->path, SCREEN_ANY);
-		putchar(')');
-	}
-	printf(" of %s: %llu entries, %s of data", time, (unsigned long long)h->entries, all);
-	if (h->base)
-		printf("; %llu changed file%s with %s", (unsigned long long)h->stored_files,
-		       h->stored_files == 1 ? "" : "s", stored);
-	if (h->omissions)
-		printf("; INCOMPLETE: %llu omitted", (unsigned long long)h->omissions);
-	putchar('\n');
+	for (uint32_t i = 0; i < a->count; i++)
+		if (a->files[i].head.id)
+			json_array_append_new(a->archives, backup_describe_json(&a->files[i]));
 }
 
 static json_t *archives_json(const struct backup_args *a)
 {
-	json_t *all = json_array();
-
-	for (uint32_t i = 0; i < a->count; i++)
-		if (a->files[i].head.id)
-			json_array_append_new(all, describe_json(&a->files[i]));
-	return omissions_json(&a->omissions, json_pack("{so}", "archives", all));
+	return omissions_json(&a->omissions, json_pack("{sO}", "archives", a->archives));
 }
 
 /* @s may be NULL. */
 static int failure(struct backup_args *a, struct cli_session *s, int err, const struct msg *m)
 {
 	progress_line_clear(&a->line);
+	if (err == ERR_CORRUPT && a->chains.count > 0 && !a->verify)
+		return cli_error(CLI_FAILED, "%s. For an earlier backup, name its archive", m->text);
 	if (!s)
 		return cli_error(err == ERR_USAGE ? CLI_USAGE : CLI_FAILED, "%s", m->text);
 	return snapshot_failure(s, err, m);
@@ -201,8 +163,9 @@ static int open_archives(struct backup_args *a, const char *const *paths, uint32
 	a->files = mem_must_alloc(count * sizeof(*a->files));
 	for (; !err && a->count < count; a->count++) {
 		struct backup_file *f = &a->files[a->count];
+		const char *path = paths[a->count] ? paths[a->count] : "/dev/null";
 
-		err = archive_input_open(paths[a->count], a->skips, f, m);
+		err = archive_input_open(path, a->skips, f, m);
 		if (err == ERR_CORRUPT && strcmp(a->command, "restore") == 0)
 			msg_add(m, "; --skip-damaged reads on");
 		if (err)
@@ -214,6 +177,27 @@ static int open_archives(struct backup_args *a, const char *const *paths, uint32
 			err = msg_set(m, ERR_CORRUPT, "%s is damaged: make a full backup", f->name);
 	}
 	return err;
+}
+
+static int open_chain(struct backup_args *a, const struct backup_chain *c, struct msg *m)
+{
+	int err = backup_chain_check_names(c, m);
+
+	if (err && (c->has_twins || a->verify))
+		return err;
+	if (err && !a->skips) {
+		msg_add(m, "; --skip-damaged restores the intact files");
+		return err;
+	}
+	return open_archives(a, (const char *const *)c->archives, c->count, m);
+}
+
+static void close_archives(struct backup_args *a)
+{
+	while (a->count > 0)
+		archive_input_close(&a->files[--a->count]);
+	mem_free(a->files);
+	a->files = NULL;
 }
 
 static void on_damage(void *ctx, const char *path, const struct backup_file *archive, bool certain)
@@ -267,24 +251,50 @@ static void name_damage(struct backup_args *a, struct backup_file *f)
 		  f->name);
 }
 
-static int verify(struct backup_args *a)
+/* Without @c, the archives of the command line. */
+static int verify_chain(struct backup_args *a, const struct backup_chain *c)
 {
 	struct msg m = {""};
-	int rc = CLI_OK, err = a->count > 1 ? backup_check_order(a->files, a->count, &m) : 0;
+	int err = c ? open_chain(a, c, &m) : open_archives(a, a->words, a->word_count, &m);
 
-	if (!err)
-		err = check_archives(a, &m);
+	if (!err && (c || a->count > 1))
+		err = backup_check_order(a->files, a->count, &m);
+	if (err)
+		return failure(a, NULL, err, &m);
+	err = check_archives(a, &m);
+	if (c && (!err || err == ERR_CORRUPT))
+		backup_chain_mark(c, err != 0);
 	for (uint32_t i = 0; err == ERR_CORRUPT && i < a->count; i++)
 		if (a->files[i].state == BACKUP_DAMAGED)
 			name_damage(a, &a->files[i]);
 	if (err)
 		return failure(a, NULL, err, &m);
 	progress_line_clear(&a->line);
-	if (a->o.json)
-		rc = json_print(archives_json(a), JSON_COMPACT);
+	list_archives(a);
 	for (uint32_t i = 0; i < a->count && !a->quiet && !a->o.json; i++)
-		describe(&a->files[i], a->files[i].head.omissions ? "" : "intact ");
-	return omissions_conclude(&a->omissions, &a->files[a->count - 1], rc);
+		backup_describe(stdout, &a->files[i], a->files[i].head.omissions ? "" : "intact ");
+	a->omissions.count = a->files[a->count - 1].head.omissions;
+	return omissions_conclude(&a->omissions, &a->files[a->count - 1], CLI_OK);
+}
+
+static int verify(struct backup_args *a)
+{
+	struct msg m = {""};
+	int err = a->word_count == 1 ? backup_chains_find(a->words[0], &a->chains, &m) : 0;
+	int rc = err ? failure(a, NULL, err, &m) : CLI_OK;
+
+	if (!err && a->chains.count == 0)
+		rc = verify_chain(a, NULL);
+	for (uint32_t i = 0; !err && i < a->chains.count; i++) {
+		int found = verify_chain(a, &a->chains.v[i]);
+
+		rc = found == CLI_OK || rc == CLI_FAILED ? rc : found;
+		close_archives(a);
+	}
+	if (a->o.json && json_array_size(a->archives) > 0 &&
+	    json_print(archives_json(a), JSON_COMPACT) != CLI_OK)
+		return CLI_FAILED;
+	return cli_flush(rc);
 }
 
 /* ---- paths ---- */
@@ -308,58 +318,7 @@ static int take_key(struct backup_args *a, const char *path)
 	return -1;
 }
 
-/* Moves *@dir along @key. If only the last part is missing, sets *@name to it. Follows no
- * symlink: any user may have planted one. */
-static int find_directory(struct fs *fs, const char *key, fs_ino *dir, struct slice *name,
-			  struct msg *m)
-{
-	struct fs_attr a = {.ino = *dir, .mode = S_IFDIR};
-	const char *at = key + strspn(key, "/");
-	int err = 0;
-
-	while (!err && *at) {
-		struct slice part = slice_of(at, strcspn(at, "/"));
-		struct fs_attr below = a;
-
-		at += part.len + strspn(at + part.len, "/");
-		if (!slice_eq(part, slice_str(".")))
-			err = fs_lookup(fs, a.ino, part, &below);
-		if (err == ERR_NOT_FOUND && !*at) {
-			*dir = a.ino;
-			*name = part;
-			return 0;
-		}
-		if (!err && !S_ISDIR(below.mode))
-			return msg_set(m, ERR_NOT_DIR, "%s: %.*s is %s", key, (int)part.len, part.p,
-				       S_ISLNK(below.mode) ? "a symbolic link" : "not a directory");
-		a = below;
-	}
-	if (err == ERR_NOT_FOUND)
-		return msg_set(m, err, "%s: its parent does not exist in the store", key);
-	if (err)
-		return msg_set(m, err, "%s: %s", key, err_text(err));
-	*dir = a.ino;
-	return 0;
-}
-
 /* ---- backup ---- */
-
-/* The directory of a mount with -o subdir may have had another name in the snapshot. */
-static int find_top(const struct mounted_path *p, struct backup_job *j, struct msg *m)
-{
-	struct slice missing = {0};
-	struct fs_attr root;
-	int err = fs_getattr(j->fs, p->top, &root);
-
-	j->top = p->top;
-	if (err)
-		msg_set(m, err, "%s: %s", p->typed, err_text(err));
-	else
-		err = find_directory(j->fs, p->key + p->top_len, &j->top, &missing, m);
-	if (err == ERR_STALE || missing.len > 0)
-		return msg_set(m, ERR_NOT_FOUND, "%s: no such directory", p->typed);
-	return err;
-}
 
 static int use_witnesses(struct backup_args *a, struct cli_session *s, const struct kv_snap *snap,
 			 struct backup_job *j, struct msg *m)
@@ -371,7 +330,8 @@ static int use_witnesses(struct backup_args *a, struct cli_session *s, const str
 		err = kv_witness_find(s->client, (uint16_t)(j->base->head.id >> SLOT_SHIFT),
 				      j->base->head.time_ns, &j->base_witnessed);
 	if (err)
-		return msg_set(m, err, "cannot ask the store about %s: %s", a->base, err_text(err));
+		return msg_set(m, err, "cannot ask the store about %s: %s", j->base->name,
+			       err_text(err));
 	if (!snapshot_may_keep(s))
 		return 0;
 	err = kv_witness_put(s->client, snap);
@@ -381,6 +341,13 @@ static int use_witnesses(struct backup_args *a, struct cli_session *s, const str
 	progress_line_clear(&a->line);
 	return cli_error(0, "warning: the store cannot record this backup, so the next one may be "
 			    "larger: %s", err_text(err));
+}
+
+/* Without its base's witness, an incremental backup would be as large as a full one. */
+static bool ends_chain(const struct backup_args *a, const struct backup_job *j)
+{
+	return a->dir.base->head.sequence + 1 >= (a->full_every ? a->full_every : FULL_EVERY) ||
+	       (j->witnessed && !j->base_witnessed);
 }
 
 static int write_archive(struct backup_args *a, struct cli_session *s,
@@ -400,30 +367,17 @@ static int write_archive(struct backup_args *a, struct cli_session *s,
 	if (!err && a->blocks)
 		err = kv_snap_stamp(s->client, snap, &j->head.stamp, m);
 	if (!err && a->path)
-		err = find_top(&a->found, j, m);
+		err = backup_find_top(&a->found, j, m);
 	if (!err)
 		err = use_witnesses(a, s, snap, j, m);
+	if (!err && a->dir.base && ends_chain(a, j))
+		j->base = NULL;
 	if (!err)
 		err = backup_write(j, m);
 	fs_close(j->fs);
 	if (err == ERR_STALE)
 		msg_set(m, err, "snapshot %s was removed during the backup", snap->name);
 	return err;
-}
-
-/* The archive is good even if the store cannot record it. Only admins and mirrors may record one. */
-static int commit_archive(struct backup_args *a, struct cli_session *s, const struct backup_job *j,
-			  struct msg *m)
-{
-	int err = archive_output_commit(a->output, m);
-	struct msg why;
-
-	if (err || j->top != FS_ROOT_INO || !snapshot_may_keep(s))
-		return err;
-	progress_line_clear(&a->line);
-	if (kv_snaps_record_backup(s->client, j->head.time_ns, &why) != 0)
-		cli_error(0, "warning: `paxfs health` will not know of this backup: %s", why.text);
-	return 0;
 }
 
 static void waiting(void *ctx, uint64_t waited_ns)
@@ -447,7 +401,7 @@ static int write_from_temporary(struct backup_args *a, struct cli_session *s, st
 		return err;
 	err = write_archive(a, s, &snap, j, m);
 	if (!err)
-		err = commit_archive(a, s, j, m);
+		err = archive_output_commit(a->output, m);
 	fiber_interrupt_clear();
 	dropped = kv_snap_drop(s->client, name, &why);
 	progress_line_clear(&a->line);
@@ -465,24 +419,66 @@ static int write_from_snapshot(struct backup_args *a, struct cli_session *s, str
 
 	if (!err && snap.id == 0)
 		return write_from_temporary(a, s, j, m);
+	if (!err && a->dir.base && a->dir.base->head.time_ns == snap.time_ns)
+		return msg_set(m, ERR_EXISTS, "the standby has no newer step than %s: see `paxfs "
+			       "mirror`", a->dir.base->name); /* copies would push older backups out */
 	if (!err)
 		err = write_archive(a, s, &snap, j, m);
-	return err ? err : commit_archive(a, s, j, m);
+	return err ? err : archive_output_commit(a->output, m);
 }
 
-static void explain_size(const struct backup_args *a, const struct backup_job *j)
+static void on_warning(struct backup_dir *d, const char *text)
 {
-	if (!j->head.base)
-		cli_error(0, "a rescue lies between %s and this backup, which is therefore a full one",
-			  a->base);
-	else if (j->head.stored_files > 0 && !j->base_witnessed && (j->witnessed || a->blocks))
-		cli_error(0, "the store has no record of %s, so this backup may repeat its data. "
-			     "Causes: the store went back to old disks, or the base was made before "
-			     "0.6.0 or without the role mirror or admin", a->base);
-	else if (j->head.stored_files > 0 && a->blocks && !backup_adds_layers(j))
-		cli_error(0, "this backup has each changed file as a whole, because %s %s", a->base,
-			  a->files->head.snapshot ? "is not of an earlier snapshot"
-						  : "was made without --blocks");
+	progress_line_clear(&container_of(d, struct backup_args, dir)->line);
+	cli_error(0, "warning: %s", text);
+}
+
+static void on_removed(struct backup_dir *d, const char *chain)
+{
+	struct backup_args *a = container_of(d, struct backup_args, dir);
+	json_t *o = json_object();
+
+	progress_line_clear(&a->line);
+	json_put_text(o, "chain", chain);
+	json_array_append_new(a->removed, o);
+	if (!a->quiet && !a->o.json)
+		cli_error(0, "removed the old backups in %s", chain);
+}
+
+static int open_dir(struct backup_args *a, struct cli_session *s, struct msg *m)
+{
+	int err;
+
+	a->dir.warn = on_warning;
+	a->dir.removed = on_removed;
+	a->dir.progress = phase(a, "checking", 0);
+	err = backup_dir_begin(&a->dir, kv_client_layout(s->client)->cluster, m);
+	return err ? err : archive_output_open(a->dir.unfinished, a->compression, &a->output, m);
+}
+
+/* The archive is good even if the store cannot record it. Only admins and mirrors may record one. */
+static int conclude_backup(struct backup_args *a, struct cli_session *s, const struct backup_job *j)
+{
+	struct backup_file made = {.name = a->dir.path ? a->dir.added : a->target,
+				   .compression = a->compression,
+				   .head = j->head,
+				   .size = j->size};
+	struct msg why;
+	int rc = CLI_OK;
+
+	progress_line_clear(&a->line);
+	if (j->top == FS_ROOT_INO && snapshot_may_keep(s) &&
+	    kv_snaps_record_backup(s->client, j->head.time_ns, &why) != 0)
+		cli_error(0, "warning: `paxfs health` will not know of this backup: %s", why.text);
+	if (a->o.json) {
+		json_t *o = omissions_json(&a->omissions, backup_describe_json(&made));
+
+		json_object_set(o, "removed", a->removed);
+		rc = json_print(o, JSON_COMPACT);
+	} else if (!a->quiet) {
+		backup_describe(stdout, &made, "");
+	}
+	return omissions_conclude(&a->omissions, &made, rc);
 }
 
 static int run_backup(struct cli_session *s, void *ctx)
@@ -490,17 +486,18 @@ static int run_backup(struct cli_session *s, void *ctx)
 	struct backup_args *a = ctx;
 	struct backup_job j = {.top = FS_ROOT_INO,
 			       .head.id = env_random(loop_env(s->loop)) | 1,
-			       .base = a->files,
-			       .scratch = archive_output_scratch(a->output),
-			       .write = archive_output_write,
-			       .ctx = a->output,
-			       .progress = phase(a, "backing up", 0)};
-	struct backup_file made = {.name = a->target, .compression = a->compression};
+			       .write = archive_output_write};
 	struct msg m = {""};
-	int err, rc = mounted_verify(s, &a->found);
+	int err, rc = a->dir.path ? backup_check_outside(s, a->dir.path) : mounted_verify(s, &a->found);
 
 	if (rc != CLI_OK)
 		return rc;
+	if (a->dir.path && (err = open_dir(a, s, &m)) != 0)
+		return failure(a, s, err, &m);
+	j.base = a->base ? a->files : a->dir.base;
+	j.scratch = archive_output_scratch(a->output);
+	j.ctx = a->output;
+	j.progress = phase(a, "backing up", 0);
 	a->progress.omitted = on_omission;
 	memcpy(j.head.path, a->key, sizeof(j.head.path));
 	err = archive_output_begin(a->output, s->loop, &m);
@@ -508,54 +505,18 @@ static int run_backup(struct cli_session *s, void *ctx)
 		err = write_from_snapshot(a, s, &j, &m);
 	archive_output_free(a->output);
 	a->output = NULL;
-	if (err)
-		return failure(a, s, err, &m);
 	progress_line_clear(&a->line);
-	if (a->base)
-		explain_size(a, &j);
-	made.head = j.head;
-	made.size = j.size;
-	if (a->o.json)
-		rc = json_print(omissions_json(&a->omissions, describe_json(&made)), JSON_COMPACT);
-	else if (!a->quiet)
-		describe(&made, "");
-	return omissions_conclude(&a->omissions, &made, rc);
+	if (!err && j.base)
+		backup_explain_size(&j);
+	phase(a, "checking", 0);
+	if (!err && a->dir.path)
+		err = backup_dir_add(&a->dir, &j.head, &m);
+	if (!err && a->dir.path)
+		err = backup_dir_prune(&a->dir, &m);
+	return err ? failure(a, s, err, &m) : conclude_backup(a, s, &j);
 }
 
 /* ---- restore ---- */
-
-static bool note_entry(void *ctx, const struct fs_dirent *d)
-{
-	bool *used = ctx;
-
-	*used = !slice_eq(d->name, slice_str(".")) && !slice_eq(d->name, slice_str(".."));
-	return !*used;
-}
-
-/* As fs_tree_maker_new takes it. */
-static int find_target(struct fs *fs, const char *into, bool is_dir, fs_ino *dir,
-		       struct slice *name, struct msg *m)
-{
-	bool used = false;
-	int err = find_directory(fs, into, dir, name, m);
-
-	if (!is_dir && (!err || err == ERR_NOT_DIR) && name->len == 0) {
-		if (!err)
-			msg_set(m, 0, "%s is a directory", into);
-		msg_add(m, "; name a new file with --into");
-		return ERR_EXISTS;
-	}
-	if (err == ERR_NOT_FOUND)
-		msg_add(m, "; restore or make it first, or name another place with --into");
-	if (err || name->len > 0)
-		return err;
-	err = fs_readdir(fs, *dir, 0, false, note_entry, &used);
-	if (err)
-		return msg_set(m, err, "%s: %s", into, err_text(err));
-	return used ? msg_set(m, ERR_NOT_EMPTY, "%s is not empty: name a new directory with --into",
-			      strcmp(into, "/") ? into : "the store")
-		    : 0;
-}
 
 /* With --path, only the selected data must be intact. */
 static int refuse_damage(struct backup_args *a, struct msg *m)
@@ -582,6 +543,7 @@ static int tell_restored(struct backup_args *a, const struct backup_selection *m
 	int rc = CLI_OK;
 
 	progress_line_clear(&a->line);
+	list_archives(a);
 	if (a->o.json) {
 		json_t *o = archives_json(a);
 
@@ -591,7 +553,7 @@ static int tell_restored(struct backup_args *a, const struct backup_selection *m
 		json_object_set(o, "damaged", a->damaged);
 		rc = json_print(o, JSON_COMPACT);
 	} else if (!a->quiet && !a->path && !made->left_out) {
-		describe(&a->files[a->count - 1], "restored ");
+		backup_describe(stdout, &a->files[a->count - 1], "restored ");
 	} else if (!a->quiet) {
 		status_size(size, made->bytes);
 		screen_put(stdout, a->into, SCREEN_ANY);
@@ -621,7 +583,7 @@ static int run_restore(struct cli_session *s, void *ctx)
 	phase(a, "reading the manifest", 0);
 	err = backup_survey(&wanted, &m);
 	if (!err)
-		err = find_target(s->fs, a->found.key, wanted.is_dir, &dir, &name, &m);
+		err = backup_find_target(s->fs, a->found.key, wanted.is_dir, &dir, &name, &m);
 	if (!err && !a->skips)
 		err = refuse_damage(a, &m);
 	if (err)
@@ -643,6 +605,13 @@ static int run_restore(struct cli_session *s, void *ctx)
 static int parse(struct backup_args *a, int argc, char **argv, const char *help)
 {
 	const struct cli_option options[] = {
+		{"--dir DIR", "add a backup to this directory, and choose its base",
+		 .text = &a->dir.path, .once = true, .offers = "@dirs", .commands = "backup"},
+		{"--keep N", "with --dir: keep at least N backups (default: all)",
+		 .u32 = &a->dir.keep, .rule = {PARSE_NUMBER, 1}, .commands = "backup"},
+		{"--full-every N", "with --dir: each N-th backup is a full one (default 7)",
+		 .u32 = &a->full_every, .rule = {PARSE_NUMBER, 1, BACKUP_CHAIN_LENGTH_MAX},
+		 .commands = "backup"},
 		{"-b, --base FILE", "store only the contents that changed since this backup",
 		 .text = &a->base, .offers = "@files", .commands = "backup"},
 		{"--blocks",
@@ -675,42 +644,27 @@ static int parse(struct backup_args *a, int argc, char **argv, const char *help)
 		return l.status;
 	a->words = (const char *const *)l.words;
 	a->word_count = (uint32_t)l.count;
+	a->archives = json_array();
+	a->removed = json_array();
 	a->began_ns = mono_clock_ns();
 	a->shows = (a->shows || isatty(STDERR_FILENO)) && !a->quiet;
 	if (a->path && !*a->path)
 		return cli_usage(a->command, "--path needs a path");
-	return l.count ? -1 : cli_usage(a->command, "name an archive");
+	return l.count || a->dir.path ? -1 : cli_usage(a->command, "name an archive");
 }
 
 static int release(struct backup_args *a, int rc)
 {
 	archive_output_free(a->output);
-	for (uint32_t i = 0; i < a->count; i++)
-		archive_input_close(&a->files[i]);
-	mem_free(a->files);
+	close_archives(a);
+	backup_chains_release(&a->chains);
+	backup_dir_release(&a->dir);
+	json_decref(a->archives);
+	json_decref(a->removed);
 	json_decref(a->damaged);
 	omissions_release(&a->omissions);
 	mounted_release(&a->found);
 	return rc;
-}
-
-static bool is_method(const char *name)
-{
-	return strcmp(name, "gzip") == 0 || strcmp(name, "zstd") == 0;
-}
-
-static void warn_of_name(const struct backup_args *a)
-{
-	const char *promised = archive_name_promises(a->target);
-
-	if (!promised || (a->compression && strcmp(promised, a->compression) == 0))
-		return;
-	if (is_method(promised))
-		cli_error(0, "warning: despite its name, %s is not compressed with %s: "
-			     "use --compress %s", a->target, promised, promised);
-	else
-		cli_error(0, "warning: despite its name, %s is not compressed with %s: "
-			     "--compress offers gzip and zstd", a->target, promised);
 }
 
 static int backup(struct backup_args *a, const char *const *words, uint32_t count)
@@ -721,22 +675,26 @@ static int backup(struct backup_args *a, const char *const *words, uint32_t coun
 	if (a->verify && (a->base || a->snapshot || a->path || a->compression || a->blocks))
 		return cli_usage("backup",
 				 "--verify takes no --base, --blocks, --snapshot, --path or --compress");
-	if (a->compression && !is_method(a->compression))
+	if (a->compression && !backup_is_method(a->compression))
 		return cli_usage("backup", "--compress takes gzip or zstd, not \"%s\"", a->compression);
-	if (a->verify) {
-		err = open_archives(a, words, count, &m);
-		return err ? failure(a, NULL, err, &m) : verify(a);
-	}
+	if (a->dir.path && (count > 0 || a->verify || a->base || a->snapshot || a->path))
+		return cli_usage("backup",
+				 "--dir takes no FILE, --base, --snapshot, --path or --verify");
+	if (a->dir.path ? !*a->dir.path : a->dir.keep || a->full_every)
+		return cli_usage("backup", "name a directory with --dir");
+	if (a->verify)
+		return verify(a);
 	if (count > 1)
 		return cli_unexpected("backup", words[1]);
-	a->target = words[0];
+	a->target = count ? words[0] : NULL;
 	a->o.finishes = true;
 	if (a->base)
 		err = open_archives(a, &a->base, 1, &m);
 	if (!err)
-		err = archive_output_open(a->target, a->compression, &a->output, &m);
-	if (!err)
-		warn_of_name(a);
+		err = a->target ? archive_output_open(a->target, a->compression, &a->output, &m)
+				: backup_dir_lock(&a->dir, &m);
+	if (!err && a->target)
+		backup_warn_of_name(a->target, a->compression);
 	return err ? failure(a, NULL, err, &m) : cli_run(&a->o, CLI_CLIENT, run_backup, a);
 }
 
@@ -774,6 +732,20 @@ static int take_into(struct backup_args *a)
 	return rc == CLI_OK ? -1 : rc;
 }
 
+static int open_named(struct backup_args *a, struct msg *m)
+{
+	int err = a->word_count == 1 ? backup_chains_find(a->words[0], &a->chains, m) : 0;
+
+	if (!err && a->word_count == 1 && a->chains.count == 0)
+		err = backup_chains_end_at(a->words[0], &a->chains, m);
+	if (err || a->chains.count == 0)
+		return err ? err : open_archives(a, a->words, a->word_count, m);
+	if (backup_tell_of_stores(&a->chains))
+		return msg_set(m, ERR_EXISTS, "%s has backups of several stores: name one of the "
+			       "archives above, which are the newest of each store", a->words[0]);
+	return open_chain(a, &a->chains.v[a->chains.count - 1], m);
+}
+
 int cmd_restore(int argc, char **argv)
 {
 	struct backup_args a = {.command = "restore"};
@@ -786,7 +758,7 @@ int cmd_restore(int argc, char **argv)
 		rc = take_into(&a);
 	if (rc >= 0)
 		return release(&a, rc);
-	err = open_archives(&a, a.words, a.word_count, &m);
+	err = open_named(&a, &m);
 	if (!err)
 		err = backup_check_order(a.files, a.count, &m);
 	if (!err && !a.into) {

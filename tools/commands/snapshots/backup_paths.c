@@ -1,0 +1,103 @@
+#include "tools/commands/snapshots/backup_paths.h"
+
+#include <sys/stat.h>
+
+#include "base/address_list.h"
+#include "base/err.h"
+#include "base/mem.h"
+
+/* Moves *@dir along @key. If only the last part is missing, sets *@name to it. Follows no
+ * symlink: any user may have planted one. */
+static int find_directory(struct fs *fs, const char *key, fs_ino *dir, struct slice *name,
+			  struct msg *m)
+{
+	struct fs_attr a = {.ino = *dir, .mode = S_IFDIR};
+	const char *at = key + strspn(key, "/");
+	int err = 0;
+
+	while (!err && *at) {
+		struct slice part = slice_of(at, strcspn(at, "/"));
+		struct fs_attr below = a;
+
+		at += part.len + strspn(at + part.len, "/");
+		if (!slice_eq(part, slice_str(".")))
+			err = fs_lookup(fs, a.ino, part, &below);
+		if (err == ERR_NOT_FOUND && !*at) {
+			*dir = a.ino;
+			*name = part;
+			return 0;
+		}
+		if (!err && !S_ISDIR(below.mode))
+			return msg_set(m, ERR_NOT_DIR, "%s: %.*s is %s", key, (int)part.len, part.p,
+				       S_ISLNK(below.mode) ? "a symbolic link" : "not a directory");
+		a = below;
+	}
+	if (err == ERR_NOT_FOUND)
+		return msg_set(m, err, "%s: its parent does not exist in the store", key);
+	if (err)
+		return msg_set(m, err, "%s: %s", key, err_text(err));
+	*dir = a.ino;
+	return 0;
+}
+
+/* The directory of a mount with -o subdir may have had another name in the snapshot. */
+int backup_find_top(const struct mounted_path *p, struct backup_job *j, struct msg *m)
+{
+	struct slice missing = {0};
+	struct fs_attr root;
+	int err = fs_getattr(j->fs, p->top, &root);
+
+	j->top = p->top;
+	if (err)
+		msg_set(m, err, "%s: %s", p->typed, err_text(err));
+	else
+		err = find_directory(j->fs, p->key + p->top_len, &j->top, &missing, m);
+	if (err == ERR_STALE || missing.len > 0)
+		return msg_set(m, ERR_NOT_FOUND, "%s: no such directory", p->typed);
+	return err;
+}
+
+static bool note_entry(void *ctx, const struct fs_dirent *d)
+{
+	bool *used = ctx;
+
+	*used = !slice_eq(d->name, slice_str(".")) && !slice_eq(d->name, slice_str(".."));
+	return !*used;
+}
+
+int backup_find_target(struct fs *fs, const char *into, bool is_dir, fs_ino *dir,
+		       struct slice *name, struct msg *m)
+{
+	bool used = false;
+	int err = find_directory(fs, into, dir, name, m);
+
+	if (!is_dir && (!err || err == ERR_NOT_DIR) && name->len == 0) {
+		if (!err)
+			msg_set(m, 0, "%s is a directory", into);
+		msg_add(m, "; name a new file with --into");
+		return ERR_EXISTS;
+	}
+	if (err == ERR_NOT_FOUND)
+		msg_add(m, "; restore or make it first, or name another place with --into");
+	if (err || name->len > 0)
+		return err;
+	err = fs_readdir(fs, *dir, 0, false, note_entry, &used);
+	if (err)
+		return msg_set(m, err, "%s: %s", into, err_text(err));
+	return used ? msg_set(m, ERR_NOT_EMPTY, "%s is not empty: name a new directory with --into",
+			      strcmp(into, "/") ? into : "the store")
+		    : 0;
+}
+
+int backup_check_outside(const struct cli_session *s, const char *dir)
+{
+	struct mounted_path p = {0};
+	int rc = mounted_resolve(dir, MOUNTED_FOLLOW, &p);
+	char *source = address_list_with_ports(p.source ? p.source : "");
+
+	if (rc == CLI_OK && address_list_overlaps(source, s->keyring->addresses))
+		rc = cli_error(CLI_FAILED, "%s lies in the store itself: choose another disk", dir);
+	mem_free(source);
+	mounted_release(&p);
+	return rc;
+}

@@ -44,6 +44,7 @@ page_command() { # page_command MACHINE COMMAND
 	[[ ! $2 =~ paxfs\ join|--token-file\ -|access\ use$ ]] || grep -m 1 -vFf "$T/pasted" "$T/tokens" >"$T/token"
 	cat "$T/token" >>"$T/pasted"
 	[[ ! $2 =~ ^paxfs\ (rescue|access\ (rotate|close)|groups\ discard) || $2 = *--dry-run* ]] || command+=' --yes'
+	[ "$2" != 'paxfs health' ] || command+=' --window 5s' # tests beside this one cause slow calls
 	if [[ $2 =~ ^paxfs\ (health|nodes$|upgrade$|scrub\ --wait) ]]; then
 		until_true 90 page_try "$1" "$command" || status=1
 	else
@@ -58,7 +59,7 @@ page_command() { # page_command MACHINE COMMAND
 type_page() { # type_page PAGE HEADING [STEPS [SED_SCRIPT]]: the last output stays in $T/said
 	local line prompt='^([a-z0-9]+#|\$) ' last='' count=0
 	page_code "${@:1:3}" >"$T/code"
-	{ sed -E "${4:-}" "$T/code" && echo; } >"$T/lines"
+	{ sed -E "${4:-}" "$T/code"; echo; } >"$T/lines"
 	while IFS= read -r -u 4 line; do
 		if [[ -n $line && ! $line =~ $prompt ]]; then
 			echo "$line" >>"$T/expected"

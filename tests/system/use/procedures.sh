@@ -6,6 +6,7 @@
 # shellcheck source=tests/system/lib/page_lib.sh
 . "$(dirname "$0")/../lib/page_lib.sh"
 NSPAWN_OPTION=--bind-ro=/usr:/host
+BOTH_CLIENTS='/^web# paxfs ls/ { p; s/web/n2/ }'
 
 at_prompt() {
 	case $1 in
@@ -102,13 +103,13 @@ test_access() {
 	send app.key n1 n4
 	type_page operate/access 'Key files' 3
 	type_page operate/access 'List and revoke'
-	type_page operate/access "Change the cluster's key"
+	type_page operate/access "Change the cluster's key" '' "$BOTH_CLIENTS"
 	has_files
 }
 test_a_dead_disk() {
 	lose_disk n1
 	on n1 sed -i s/disk1/disk2/ /etc/fstab
-	type_page recover/dead-disk 'Replace a disk'
+	type_page recover/dead-disk 'Replace a disk' '' "$BOTH_CLIENTS"
 	has_files
 }
 test_a_node_that_cannot_start() {

@@ -169,6 +169,10 @@ sees links.sh 'no heading base/README.md#y' kv/README.md '[y](../base/README.md#
 sees links.sh 'no heading kv/README.md#x' kv/README.md '```\n# x\n```\n[x](#x)\n'
 sees links.sh 'base/b.c:1: no file docs/b.md' base/b.c '/* docs/b.md */\n'
 sees links.sh 'not in the installed manual' docs/a.md '[a](../README.md)\n'
+sees links.sh 'not in the installed manual' docs/use/a.md '[a](../internals/b.md)\n'
+sees docs.sh 'use/a.md is not in the index' docs/use/a.md '# A\n'
+sees docs.sh 'no test types "Fly"' docs/use/a.md '## Fly\n\n1. Go.\n\n       n1# true\n'
+sees docs.sh '4000 words' docs/start/installing.md "$(seq 4000)"
 accepts links.sh docs/a.md '## 1. A `b`\n<a id="c"></a>[a](#1-a-b) [c](a.md#c) `f[1](x)` [d](https://d.example/)\n'
 sees outside.sh 'outside of the repository' tools/README.md '..\x2fshared/bench\n'
 accepts outside.sh tools/README.md '../bench/shared.sh\n'

@@ -85,6 +85,7 @@ test_a_broken_chain_ends() {
 	truncate -s 1000 d/*/*2/001-*
 	refuses 1 'cut short.*earlier backup' "$PAXFS" restore d --into copy
 	refuses 0 'cut short.*new chain' back_up
+	touch -d '1 hour ago' d/*/*3{/*,} # the write must not fall into the same tick
 	overwrite d/*/*3/000-*
 	refuses 0 'wrong checksum.*new chain' back_up
 	rot d/*/*4/000-*

@@ -55,7 +55,9 @@ while read -r _ where target; do
 	page=${where%:*}
 	[[ $target != *://* ]] || continue
 	[[ $target != \#* ]] || target=${page##*/}$target
-	target=$(realpath -ms --relative-to=. "$page/../$target")
+	target=/$page/../$target # without realpath: a process for each link takes seconds
+	while [[ $target =~ /[^/.][^/]*/\.\.(/|$) ]]; do target=${target/"${BASH_REMATCH[0]}"//}; done
+	target=${target#/}
 	! in_manual "$page" || in_manual "$target" || problem "$where: $target is not in the installed manual"
 	follow "$where" "$target"
 done < <(grep '^link' <<<"$found")

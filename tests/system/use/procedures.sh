@@ -21,7 +21,6 @@ borrow() { # borrow MACHINE PROGRAM: from this machine
 	END
 }
 send() { cp -p "$T/$2/fs/root/$1" "$T/$3/fs/root/"; } # send FILE FROM TO
-id_at() { on n1 paxfs nodes | awk -v a="10.0.0.$1:7400" '$3 == a { print $1 }'; }
 lose_disk() { on "$1" 'systemctl stop paxfs-node@7400; rm -r /data/*; mkdir /data/lost+found'; }
 has_files() { on web 'cmp /usr/bin/bash /srv/projects/bash; date >/srv/date'; }
 forget_store() {
@@ -119,7 +118,8 @@ test_a_node_that_cannot_start() {
 }
 test_a_lost_majority() {
 	local dead
-	dead=$(id_at 2),$(id_at 3)
+	until_true 60 on n1 'paxfs nodes -o json >nodes'
+	dead=$(jq -r '[.nodes[] | select(.address != "10.0.0.1:7400").id] | join(",")' "$T/n1/fs/root/nodes")
 	lose_disk n2
 	lose_disk n3
 	type_page recover/lost-majority 'Rescue the store' '' "s/--dead 2,3/--dead $dead/"

@@ -51,7 +51,7 @@ test_podman() {
 		cni_plugin_dirs = ["/tools/debian/usr/lib/cni"]
 	END
 	on node1 podman load -i /busybox.tar
-	typed 'Podman' nsenter --mount --pid --target "$(kubelet_of node1)"
+	PAGE=docs/connect/containers.md typed 'Volumes for Podman' nsenter --mount --pid --target "$(kubelet_of node1)"
 	soon prints '' mounts_on node1
 	on node1 podman volume rm web
 	prints hello paxfs get /web/index.html

@@ -16,13 +16,20 @@ struct kv_steer_route admin_route(const struct admin *a, const char *addresses)
 	return (struct kv_steer_route){a->transport, a->env, addresses, deadline_ns};
 }
 
+/* After a new disk, the dead node keeps the address of its successor until it is forgotten. */
 char *admin_addresses(const struct kv_roster *r, uint32_t except)
 {
+	const struct kv_roster_node *self = kv_roster_node(r, except);
 	char *list = mem_must_strdup("");
 
-	for (uint32_t i = 0; i < r->node_count; i++)
-		if (r->nodes[i].id != except && r->nodes[i].state != KV_NODE_GONE)
-			address_list_add(&list, r->nodes[i].address);
+	for (uint32_t i = 0; i < r->node_count; i++) {
+		const struct kv_roster_node *n = &r->nodes[i];
+		bool leads_to_self =
+			self && n->state != KV_NODE_ACTIVE && strcmp(n->address, self->address) == 0;
+
+		if (n != self && n->state != KV_NODE_GONE && !leads_to_self)
+			address_list_add(&list, n->address);
+	}
 	return list;
 }
 

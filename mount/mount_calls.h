@@ -24,6 +24,7 @@ struct mount_calls {
 	bool leaving;
 	bool is_cut_off; /* no node answered the last digest */
 	uint64_t lost_ns; /* when digest.lost rose */
+	uint64_t mode_due_ns; /* when to read the mount table again */
 	uint32_t target; /* index of the node to tell */
 
 	/* mount_mapped.c */

@@ -5,10 +5,12 @@
 #include "base/version.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/mount_calls.h"
+#include "mount/mount_row.h"
 #include "mount/views/mount_views.h"
 
 #define ANSWER_NS (300 * NS_PER_MS)
 #define TRIES	  3u
+#define MODE_NS	  (10 * NS_PER_S) /* the mount table may have thousands of rows */
 
 _Static_assert(MOUNT_KINDS <= DIGEST_CALLS_MAX, "a digest has room for all kinds");
 
@@ -35,6 +37,46 @@ static void close_window(struct mount *mt, uint64_t now_ns)
 		  memcmp(txns, c->window_txns, sizeof(txns)) == 0;
 	memcpy(c->window_txns, txns, sizeof(txns));
 	c->window_ns = now_ns;
+}
+
+/* The kernel tells no FUSE daemon of a remount. A read-only bind mount beside a writable one does not
+ * count. */
+static bool is_mounted_read_only(const struct mount *mt)
+{
+	bool found = false;
+
+	for (struct mount_scan s = {0}; mount_scan_next(&s);) {
+		if (s.row.device != mt->device)
+			continue;
+		if (!(s.row.flags & ST_RDONLY)) {
+			mount_scan_release(&s);
+			return false;
+		}
+		found = true;
+	}
+	return found;
+}
+
+/* True: the mode has changed. */
+static bool update_mode(struct mount *mt, uint64_t now_ns)
+{
+	struct mount_calls *c = mt->calls;
+	bool before = c->digest.read_only;
+
+	if (mt->cfg->options->read_only || mt->dropped) {
+		c->digest.read_only = true;
+	} else if (now_ns >= c->mode_due_ns) {
+		c->digest.read_only = is_mounted_read_only(mt);
+		c->mode_due_ns = now_ns + MODE_NS;
+	}
+	return c->digest.read_only != before;
+}
+
+static const char *cache_name(const struct mount_options *o)
+{
+	if (o->cache_fsync)
+		return "fsync";
+	return o->cache_close ? "close" : "strict";
 }
 
 const struct digest *mount__digest(struct mount *mt)
@@ -97,6 +139,8 @@ static void reporter_main(void *arg)
 		uint64_t now = env_mono_ns(c->tracer.env);
 
 		close_window(mt, now);
+		if (update_mode(mt, now))
+			due_ns = 0;
 		if (mount__fence_report(mt))
 			due_ns = 0;
 		if (!c->digest.idle || now >= due_ns || c->digest.lost != mount__queue_lost(mt)) {
@@ -115,6 +159,7 @@ void mount__digest_start(struct mount *mt)
 	struct mount_calls *c = mt->calls;
 
 	snprintf(c->digest.version, sizeof(c->digest.version), "%s", PAXFS_VERSION);
+	snprintf(c->digest.cache, sizeof(c->digest.cache), "%s", cache_name(mt->cfg->options));
 	if (!c->digest.instance) /* an upgrade keeps it */
 		c->digest.instance = env_random(c->tracer.env) >> 12; /* JavaScript has 53 bits */
 	c->target = (uint32_t)c->digest.instance;

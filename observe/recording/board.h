@@ -5,8 +5,8 @@
 
 #include "observe/topic.h"
 
-#define BOARD_MOUNTS_MAX  256u
-#define BOARD_PASS_MAX	  64u	/* mounts of one pass */
+#define BOARD_MOUNTS_MAX  512u
+#define BOARD_PASS_MAX	  128u	/* mounts of one pass: two nodes have room for a fleet of 200 */
 #define BOARD_RECORDS_MAX 1024u /* of all mounts, in one answer */
 #define BOARD_BRIEF_MAX	  128u	/* the same for a console, whose node parses them on its loop */
 #define BOARD_FORGET_NS	  (3600 * NS_PER_S)

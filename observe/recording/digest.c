@@ -6,7 +6,9 @@
 #define MAPPED_SIZE_MAX (1 + DIGEST_MAPPED_MAX * 2 * 9)
 #define TXNS_SIZE_MAX	((DIGEST_TXNS + 2) * 9) /* with the loss behind them */
 #define FENCED_SIZE_MAX (sizeof(struct digest_fenced) + 16) /* of each; with a share of the count */
-#define RECORDS_END	(DIGEST_SIZE_MAX - RECORD_SIZE_MAX - MAPPED_SIZE_MAX - TXNS_SIZE_MAX)
+#define MODE_SIZE_MAX	32u
+#define TAIL_SIZE_MAX	(MAPPED_SIZE_MAX + TXNS_SIZE_MAX + MODE_SIZE_MAX)
+#define RECORDS_END	(DIGEST_SIZE_MAX - RECORD_SIZE_MAX - TAIL_SIZE_MAX)
 
 void digest_load_add(struct digest_load *sum, const struct digest_load *more)
 {
@@ -95,6 +97,22 @@ static void dec_fenced(struct dec *d, struct digest *g)
 	}
 }
 
+static void enc_mode(struct buf *out, const struct digest *g)
+{
+	enc_str(out, g->cache);
+	enc_bool(out, g->read_only);
+}
+
+static void dec_mode(struct dec *d, struct digest *g)
+{
+	g->cache[0] = '\0';
+	g->read_only = false;
+	if (dec_rest(d).len == 0)
+		return;
+	dec_word(d, g->cache, sizeof(g->cache));
+	g->read_only = dec_bool(d);
+}
+
 bool digest_has_txns(const struct digest *g)
 {
 	for (uint32_t i = 0; i < DIGEST_TXNS; i++)
@@ -105,7 +123,8 @@ bool digest_has_txns(const struct digest *g)
 
 void digest_encode(struct buf *out, const struct digest *g)
 {
-	bool has_txns = digest_has_txns(g) || g->lost > 0 || g->fenced_count > 0;
+	bool has_mode = g->cache[0] != '\0', has_fenced = has_mode || g->fenced_count > 0;
+	bool has_txns = digest_has_txns(g) || g->lost > 0 || has_fenced;
 	size_t records_end = RECORDS_END - g->fenced_count * FENCED_SIZE_MAX;
 
 	enc_str(out, g->name);
@@ -145,12 +164,14 @@ void digest_encode(struct buf *out, const struct digest *g)
 	}
 	for (uint32_t i = 0; i < DIGEST_TXNS && has_txns; i++)
 		enc_u64(out, g->txns[i]);
-	if (g->lost > 0 || g->fenced_count > 0)
+	if (g->lost > 0 || has_fenced)
 		enc_u64(out, g->lost);
 	if (g->lost > 0)
 		enc_u64(out, g->lost_age_ns);
-	if (g->fenced_count > 0)
+	if (has_fenced)
 		enc_fenced(out, g);
+	if (has_mode)
+		enc_mode(out, g);
 }
 
 /* Later versions may append fields. */
@@ -200,5 +221,6 @@ int digest_decode(struct slice in, struct digest *out)
 	out->lost = dec_rest(&d).len ? dec_u64_max(&d, INT64_MAX) : 0;
 	out->lost_age_ns = out->lost ? dec_u64_max(&d, INT64_MAX) : 0;
 	dec_fenced(&d, out);
+	dec_mode(&d, out);
 	return in.len > DIGEST_SIZE_MAX ? ERR_PROTO : d.err;
 }

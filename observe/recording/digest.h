@@ -74,6 +74,8 @@ struct digest {
 		bool flock;
 		char process[16], path[TRACE_PATH_SIZE];
 	} fenced[DIGEST_FENCED_MAX];
+	char cache[16]; /* the value of its option; empty: an older mount, which reports no mode */
+	bool read_only;
 };
 
 bool digest_has_txns(const struct digest *g); /* the mount has begun one */

@@ -372,6 +372,7 @@ static void digests(void)
 					.call_count = 1,
 					.dir_count = 1,
 					.txns = {1, 2, 3},
+					.cache = "fsync",
 					.record_count = 2,
 					.records = {{.call = "read", .path = "/\xff", .wait_count = 2}}};
 	struct buf b = BUF_INIT;

@@ -197,8 +197,38 @@ static void transactions_follow_the_released_fields(void)
 	buf_release(&now);
 }
 
+static void the_mode_follows_the_released_fields(void)
+{
+	struct buf old = BUF_INIT, now = BUF_INIT;
+
+	digest_encode(&old, &digest);
+	memcpy(digest.cache, "fsync", sizeof("fsync"));
+	digest.read_only = true;
+	digest_encode(&now, &digest);
+	CHECK_TRUE(now.len > old.len && memcmp(now.data, old.data, old.len) == 0);
+	CHECK_OK(digest_decode(buf_slice(&old), &digest));
+	CHECK_STR_EQ(digest.cache, "");
+	CHECK_OK(digest_decode(buf_slice(&now), &digest));
+	CHECK_STR_EQ(digest.cache, "fsync");
+	CHECK_OK(tell(0, 1, 1));
+	expect("mounts brief", 1, "read_only", true);
+	digest.cache[0] = '/';
+	CHECK_ERR(tell(0, 1, 1), ERR_PROTO);
+	buf_release(&old);
+	buf_release(&now);
+}
+
+static void two_nodes_take_200_mounts_of_one_pass(void)
+{
+	pass = 1;
+	for (uint64_t i = 1; i <= 200; i++)
+		CHECK_TRUE(tell(0, i, i) == 0 || tell(1, i, i) == 0);
+	expect("mounts brief", 200, "silent", false);
+}
+
 static void the_largest_digest_fits(void)
 {
+	memset(digest.cache, 'c', sizeof(digest.cache) - 1);
 	for (uint32_t i = 0; i < DIGEST_TXNS; i++)
 		digest.txns[i] = INT64_MAX;
 	for (; digest.mapped_count < DIGEST_MAPPED_MAX; digest.mapped_count++)
@@ -295,6 +325,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_recent_loss_outranks_other_reports),
 	CHECK_TEST_WITH(setup, teardown, a_console_gets_short_answers),
 	CHECK_TEST_WITH(setup, teardown, transactions_follow_the_released_fields),
+	CHECK_TEST_WITH(setup, teardown, the_mode_follows_the_released_fields),
+	CHECK_TEST_WITH(setup, teardown, two_nodes_take_200_mounts_of_one_pass),
 	CHECK_TEST_WITH(setup, teardown, the_largest_digest_fits),
 	CHECK_TEST_WITH(setup, teardown, an_older_mount_lists_no_mapped_files),
 	CHECK_TEST(deep_answers_are_refused),

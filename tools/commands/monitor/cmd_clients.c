@@ -16,7 +16,7 @@ static const char help[] =
 	"usage: paxfs clients [-o json]\n"
 	"       paxfs clients --evict ID\n\n"
 	"Lists the sessions of the store: its mounts, and other clients that write. Admins\n"
-	"also see the mounts' versions, and in a closed store the credentials.\n\n";
+	"also see each mount's mode and version, and in a closed store the credentials.\n\n";
 
 struct clients_args {
 	struct cli_client_options o;
@@ -36,15 +36,30 @@ static const struct kv_pass *pass_of(const struct census *c, uint64_t id)
 	return c ? kv_access_pass(&c->roster.access, kv_id_owner(&c->roster.access, id)) : NULL;
 }
 
-static const char *version_of(const json_t *mounts, uint64_t id) /* or NULL */
+static const json_t *report_of(const json_t *mounts, uint64_t id) /* or NULL */
 {
 	for (size_t i = 0; i < json_array_size(mounts); i++) {
 		const json_t *mount = json_array_get(mounts, i);
 
 		if ((uint64_t)json_integer_value(json_object_get(mount, "session")) == id)
-			return calls_text(mount, "version");
+			return mount;
 	}
 	return NULL;
+}
+
+static void copy_or_null(json_t *to, const json_t *report, const char *field)
+{
+	json_object_set_new(to, field, json_pack("O?", json_object_get(report, field)));
+}
+
+static struct msg mode_of(const json_t *report)
+{
+	struct msg mode = {"-"};
+
+	if (json_object_get(report, "cache"))
+		msg_set(&mode, 0, "%s,cache=%s", calls_flag(report, "read_only") ? "ro" : "rw",
+			calls_text(report, "cache"));
+	return mode;
 }
 
 static int show_json(struct cli_session *s, const struct session_list *l, const struct census *c,
@@ -55,12 +70,15 @@ static int show_json(struct cli_session *s, const struct session_list *l, const 
 	for (uint32_t i = 0; i < l->count; i++) {
 		const struct session_entry *e = &l->v[i];
 		const struct kv_pass *pass = pass_of(c, e->id);
+		const json_t *report = report_of(mounts, e->id);
 		json_t *o = json_pack("{s:I, s:I, s:I}", "id", (json_int_t)e->id, "age",
 				      (json_int_t)seconds_since(s, e->opened_ns), "renewed",
 				      (json_int_t)seconds_since(s, e->renewed_ns));
 
 		json_put_text(o, "name", e->name);
-		json_object_set_new(o, "version", json_pack("s?", version_of(mounts, e->id)));
+		copy_or_null(o, report, "version");
+		copy_or_null(o, report, "cache");
+		copy_or_null(o, report, "read_only");
 		if (pass)
 			json_put_text(o, "pass", pass->name);
 		json_array_append_new(all, o);
@@ -74,18 +92,20 @@ static void show_text(struct cli_session *s, const struct session_list *l, const
 	const struct table table =
 		TABLE(2, {"session", s->door == KV_DOOR_CLOSED ? 16 : 8}, {"open for", 10},
 		      {"last renewed", mounts ? -14 : 0}, {c ? "credential" : NULL, -16},
-		      {mounts ? "version" : NULL, -9}, {"name", 0});
+		      {mounts ? "mode" : NULL, -15}, {mounts ? "version" : NULL, -9}, {"name", 0});
 
 	table_head(stdout, &table);
 	for (const struct session_entry *e = l->v; e < l->v + l->count; e++) {
 		const struct kv_pass *pass = pass_of(c, e->id);
-		const char *version = version_of(mounts, e->id);
+		const json_t *report = report_of(mounts, e->id);
+		struct msg mode = mode_of(report);
 
 		table_row(stdout, &table,
 			  CELLS(CELL_NUMBER(e->id),
 				CELL("%" PRIu64 " s", seconds_since(s, e->opened_ns)),
 				CELL("%8" PRIu64 " s ago", seconds_since(s, e->renewed_ns)),
-				pass ? pass->name : "-", version ? version : "-", e->name));
+				pass ? pass->name : "-", mode.text,
+				report ? calls_text(report, "version") : "-", e->name));
 	}
 }
 

@@ -92,13 +92,15 @@ static const struct digest *look(void *ctx, bool *is_cut_off)
 }
 
 /* A wait for a file lock is no latency of the store. */
-static void sum_times(void *ctx, struct metric_histogram *total)
+static void sum_calls(void *ctx, struct timeline_totals *out)
 {
 	const struct mount *mt = ctx;
 
 	for (unsigned op = 0; op < MOUNT_KINDS; op++)
 		if (op != FUSE_SETLKW)
-			metric_merge(total, &mt->calls->times[op]);
+			metric_merge(&out->times[0], &mt->calls->times[op]);
+	out->bytes[TIMELINE_READ] = mt->calls->read_bytes;
+	out->bytes[TIMELINE_WRITTEN] = mt->calls->written_bytes;
 }
 
 int mount__metrics_start(struct mount *mt)
@@ -113,7 +115,7 @@ int mount__metrics_start(struct mount *mt)
 		return err;
 	http_set_owner(exporter_http(mt->metrics.exporter), o->store_owner);
 	mt->metrics.console = console_mount_open(loop_env(mt->loop), exporter_http(mt->metrics.exporter),
-						 (struct console_mount_source){look, sum_times, mt});
+						 (struct console_mount_source){look, sum_calls, mt});
 	return exporter_add_mount(mt->metrics.exporter, mt->loop, put_all, mt);
 }
 

@@ -17,7 +17,7 @@ void console_close(struct console *c); /* from a fiber, between the ends of @h a
 struct console_mount_source {
 	/* The mount's present digest, borrowed; NULL while it connects. */
 	const struct digest *(*look)(void *ctx, bool *is_cut_off);
-	timeline_fn *times; /* one series: its calls */
+	timeline_fn *times; /* one series: its calls; and their bytes */
 	void *ctx;
 };
 

@@ -6,7 +6,7 @@
 #include "observe/recording/calls.h"
 
 #define SLOW_MAX   50u /* items in a view */
-#define MOUNTS_MAX 200u
+#define MOUNTS_MAX 500u
 
 /* ---- files ---- */
 
@@ -20,6 +20,7 @@
 	X(dom, "/dom.js", "dom.js", "text/javascript") \
 	X(lists, "/lists.js", "lists.js", "text/javascript") \
 	X(map, "/map.js", "map.js", "text/javascript") \
+	X(mounts, "/mounts.js", "mounts.js", "text/javascript") \
 	X(shards, "/shards.js", "shards.js", "text/javascript") \
 	X(units, "/units.js", "units.js", "text/javascript")
 
@@ -66,7 +67,7 @@ static const char *const slow_fields[] = {"id", "call", "text", "seconds", "age_
 					  NULL};
 static const char *const mount_fields[] = {
 	"session", "uptime_seconds", "age_seconds", "silent", "caches", "transactions",
-	"calls_per_second",
+	"instance", "version", "cache", "read_only", "calls_per_second",
 	"mean_seconds", "read_bytes_per_second", "written_bytes_per_second", NULL};
 static const char *const volume_fields[] = {
 	"id", "near", "percent", "used_bytes", "quota_bytes", "used_inodes", "quota_inodes", NULL};

@@ -180,6 +180,7 @@ static void judge(struct round *r, struct console_view *out)
 	json_object_set_new(out->common, "site", health_site_json(vitals));
 	facts.electing = health_is_electing(&r->way->elections, &r->reach, r->began_ns);
 	health_judge(&facts, &r->health);
+	json_object_set_new(out->common, "backup_known", json_boolean(r->health.backup_known));
 	json_object_set_new(out->common, "scrub", health_scrub_json(vitals));
 	json_object_set_new(out->common, "nodes",
 			    console__nodes(&r->census, &r->answers[DECISIONS], r->way->hosts));

@@ -3,14 +3,18 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "kv/node/node_throughput.h"
 
 const char *const chronicle_series[] = {"read", "write", "sync", NULL};
 
-static void read_times(void *ctx, struct metric_histogram *totals)
+static void read_totals(void *ctx, struct timeline_totals *out)
 {
 	const struct chronicle *c = ctx;
+	struct kv_throughput served = kv_node_throughput(c->node);
 
-	kv_node_times(c->node, &totals[0], &totals[1], &totals[2]);
+	kv_node_times(c->node, &out->times[0], &out->times[1], &out->times[2]);
+	out->bytes[TIMELINE_READ] = served.read_bytes;
+	out->bytes[TIMELINE_WRITTEN] = served.written_bytes;
 }
 
 static int answer_history(void *ctx, struct slice argument, struct buf *out)
@@ -53,7 +57,7 @@ void chronicle_start(struct chronicle *c, struct env *env, struct kv_node *n, st
 {
 	c->node = n;
 	c->recorder.env = env;
-	c->recorder.read = read_times;
+	c->recorder.read = read_totals;
 	c->recorder.ctx = c;
 	c->recorder.history.names = chronicle_series;
 	timeline_start(&c->recorder);

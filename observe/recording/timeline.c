@@ -4,6 +4,8 @@
 
 #include "base/list.h"
 
+static const char *const way_names[TIMELINE_WAYS] = {"read", "written"};
+
 static const struct timeline_step *find_step(const struct timeline *h, uint64_t number)
 {
 	const struct timeline_step *s = &h->ring[number % TIMELINE_STEPS];
@@ -78,13 +80,14 @@ static void record(struct env_timer *t)
 {
 	struct timeline_recorder *r = container_of(t, struct timeline_recorder, timer);
 	struct timeline_step *s = make_step(&r->history, number_at(env_mono_ns(r->env)));
-	struct metric_histogram totals[TIMELINE_SERIES] = {0};
+	struct timeline_totals totals = {0};
 
-	r->read(r->ctx, totals);
-	for (uint32_t i = 0; i < TIMELINE_SERIES; i++) {
-		s->points[i] = point_between(&r->before[i], totals[i]);
-		r->before[i] = totals[i];
-	}
+	r->read(r->ctx, &totals);
+	for (uint32_t i = 0; i < TIMELINE_SERIES; i++)
+		s->points[i] = point_between(&r->before.times[i], totals.times[i]);
+	for (uint32_t way = 0; way < TIMELINE_WAYS; way++)
+		s->bytes[way] = totals.bytes[way] - r->before.bytes[way];
+	r->before = totals;
 	timeline_start(r);
 }
 
@@ -118,9 +121,24 @@ static json_t *series_json(const struct timeline *h, uint32_t series, uint64_t s
 	return json_pack("{s:o, s:o, s:o}", "count", count, "mean_us", mean, "p99_us", p99);
 }
 
+static json_t *bytes_json(const struct timeline *h, uint32_t way, uint64_t steps)
+{
+	json_t *list = json_array();
+
+	while (steps-- > 0) {
+		const struct timeline_step *s = find_step(h, h->newest - steps);
+
+		if (s && !s->lacks_bytes)
+			json_array_append_new(list, json_integer((json_int_t)s->bytes[way]));
+		else
+			json_array_append_new(list, json_null());
+	}
+	return list;
+}
+
 json_t *timeline_json(const struct timeline *h, uint64_t steps, uint64_t now_ns)
 {
-	json_t *series = json_object();
+	json_t *series = json_object(), *bytes = json_object();
 
 	if (steps > TIMELINE_STEPS)
 		steps = TIMELINE_STEPS;
@@ -128,8 +146,11 @@ json_t *timeline_json(const struct timeline *h, uint64_t steps, uint64_t now_ns)
 		steps--;
 	for (uint32_t i = 0; h->names[i]; i++)
 		json_object_set_new(series, h->names[i], series_json(h, i, steps));
-	return json_pack("{s:i, s:I, s:o}", "step_seconds", (int)(TIMELINE_STEP_NS / NS_PER_S), "age_ms",
-			 (json_int_t)(timeline_age_ns(h, now_ns) / NS_PER_MS), "series", series);
+	for (uint32_t way = 0; way < TIMELINE_WAYS; way++)
+		json_object_set_new(bytes, way_names[way], bytes_json(h, way, steps));
+	return json_pack("{s:i, s:I, s:o, s:o}", "step_seconds", (int)(TIMELINE_STEP_NS / NS_PER_S),
+			 "age_ms", (json_int_t)(timeline_age_ns(h, now_ns) / NS_PER_MS), "series",
+			 series, "bytes", bytes);
 }
 
 static uint32_t figure(const json_t *series, const char *field, size_t index)
@@ -143,6 +164,14 @@ static struct timeline_point point_at(const json_t *series, size_t index)
 				       figure(series, "p99_us", index)};
 }
 
+static void take_bytes(struct timeline_step *s, const json_t *bytes, size_t index)
+{
+	s->lacks_bytes = !bytes;
+	for (uint32_t way = 0; way < TIMELINE_WAYS; way++)
+		s->bytes[way] = (uint64_t)json_integer_value(
+			json_array_get(json_object_get(bytes, way_names[way]), index));
+}
+
 bool timeline_take(struct timeline *h, const json_t *answer, uint64_t now_ns)
 {
 	uint64_t age_ns = narrow(json_number_value(json_object_get(answer, "age_ms"))) * NS_PER_MS;
@@ -154,9 +183,15 @@ bool timeline_take(struct timeline *h, const json_t *answer, uint64_t now_ns)
 		const json_t *counts = json_object_get(s, "count");
 
 		steps = json_array_size(counts);
-		for (size_t k = 0; k < steps && steps <= TIMELINE_STEPS; k++)
-			if (json_is_integer(json_array_get(counts, k)))
-				make_step(h, last - (steps - 1 - k))->points[i] = point_at(s, k);
+		for (size_t k = 0; k < steps && steps <= TIMELINE_STEPS; k++) {
+			struct timeline_step *step;
+
+			if (!json_is_integer(json_array_get(counts, k)))
+				continue;
+			step = make_step(h, last - (steps - 1 - k));
+			step->points[i] = point_at(s, k);
+			take_bytes(step, json_object_get(answer, "bytes"), k);
+		}
 	}
 	return steps > 0 && h->newest > 0;
 }
@@ -173,12 +208,21 @@ static void add_point(struct timeline_point *sum, const struct timeline_point *p
 					      p->p99_us > sum->p99_us ? p->p99_us : sum->p99_us};
 }
 
+static void add_step(struct timeline_step *sum, const struct timeline_step *s)
+{
+	for (uint32_t i = 0; i < TIMELINE_SERIES; i++)
+		add_point(&sum->points[i], &s->points[i]);
+	for (uint32_t way = 0; way < TIMELINE_WAYS; way++)
+		sum->bytes[way] += s->bytes[way];
+	sum->lacks_bytes |= s->lacks_bytes;
+}
+
 void timeline_add(struct timeline *sum, const struct timeline *h)
 {
 	for (uint32_t back = 0; back < TIMELINE_STEPS; back++) {
 		const struct timeline_step *s = find_step(h, sum->newest - back);
 
-		for (uint32_t i = 0; s && i < TIMELINE_SERIES; i++)
-			add_point(&make_step(sum, s->number)->points[i], &s->points[i]);
+		if (s)
+			add_step(make_step(sum, s->number), s);
 	}
 }

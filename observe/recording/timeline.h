@@ -1,4 +1,4 @@
-/* Load and latency of the last hour, in steps of ten seconds. README.md has the JSON. Pure. */
+/* Throughput, load and latency of the last hour, in steps of 10 s. README.md has the JSON. Pure. */
 #ifndef PAXFS_OBSERVE_RECORDING_TIMELINE_H
 #define PAXFS_OBSERVE_RECORDING_TIMELINE_H
 
@@ -11,6 +11,8 @@
 #define TIMELINE_STEPS	360u
 #define TIMELINE_SERIES	3u
 
+enum timeline_way { TIMELINE_READ, TIMELINE_WRITTEN, TIMELINE_WAYS };
+
 struct timeline_point {
 	uint32_t count, mean_us, p99_us;
 };
@@ -18,6 +20,8 @@ struct timeline_point {
 struct timeline_step {
 	uint64_t number; /* counts the steps of the monotonic clock; 0: unused */
 	struct timeline_point points[TIMELINE_SERIES];
+	uint64_t bytes[TIMELINE_WAYS];
+	bool lacks_bytes; /* an older node has a part in this step */
 };
 
 struct timeline { /* the owner sets the names, and zeroes the rest */
@@ -34,15 +38,18 @@ bool timeline_take(struct timeline *h, const json_t *answer, uint64_t now_ns);
 /* Adds the hour up to sum->newest: counts add up, means are weighted, the worst p99 stays. */
 void timeline_add(struct timeline *sum, const struct timeline *h);
 
-/* Fills one zeroed histogram for each series, with all events since the start. */
-typedef void timeline_fn(void *ctx, struct metric_histogram *totals);
+struct timeline_totals { /* since the start */
+	struct metric_histogram times[TIMELINE_SERIES];
+	uint64_t bytes[TIMELINE_WAYS];
+};
+typedef void timeline_fn(void *ctx, struct timeline_totals *out); /* @out begins as zeros */
 
 struct timeline_recorder { /* the owner sets the first three and history.names, and zeroes the rest */
 	struct env *env;
 	timeline_fn *read;
 	void *ctx;
 	struct timeline history;
-	struct metric_histogram before[TIMELINE_SERIES];
+	struct timeline_totals before;
 	struct env_timer timer;
 };
 

@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/node/node_throughput.h"
 
 #define CALLS_MAX  16384u /* further ones go unseen */
 #define SPARE_MAX  256u
@@ -26,6 +27,7 @@ struct node_call { /* a request and its retries */
 	enum call_kind kind;
 	struct kv_caller caller; /* the latest */
 	uint32_t callers;
+	size_t written_bytes;
 	struct kv_waiter seen;	/* at the last look */
 	uint64_t slot, slot_ns; /* the entry that it waits for, and since when */
 	uint32_t looks, misses; /* in a row: that saw this slot; that did not see the call */
@@ -37,6 +39,7 @@ struct node_calls {
 	struct call_list buckets[BUCKETS], spare;
 	uint64_t factors[3]; /* random: callers choose the keys, and must not choose the bucket */
 	uint32_t count, spare_count;
+	struct kv_throughput throughput;
 	struct group_calls {
 		struct call_list list;
 		struct kv_group_load load;
@@ -97,6 +100,7 @@ static void finish(struct kv_node *n, struct node_call *c, bool counts)
 		load->reads += c->kind == CALL_READ;
 		load->writes += c->kind != CALL_READ;
 		load->ns += ns;
+		n->calls->throughput.written_bytes += c->written_bytes;
 		metric_observe(c->kind == CALL_READ ? &n->counts.read_times : &n->counts.write_times,
 			       ns);
 	}
@@ -193,6 +197,8 @@ void kv__call_begin(struct node_group *g, struct kv_caller *c, struct slice body
 	c->running = call;
 	call->caller = *c;
 	call->callers++;
+	if (kind == CALL_WRITE)
+		call->written_bytes = body.len;
 }
 
 static void tell_if_leaderless(struct kv_node *n, const struct kv_caller *c, uint64_t now_ns)
@@ -209,7 +215,7 @@ static void tell_if_leaderless(struct kv_node *n, const struct kv_caller *c, uin
 	tell_caller(n, c, w);
 }
 
-void kv__call_end(struct kv_node *n, const struct kv_caller *c, int err)
+void kv__call_end(struct kv_node *n, const struct kv_caller *c, int err, size_t answer_bytes)
 {
 	struct node_call *call = c->running;
 
@@ -223,6 +229,8 @@ void kv__call_end(struct kv_node *n, const struct kv_caller *c, int err)
 		if (err == ERR_NOT_LEADER)
 			tell_if_leaderless(n, c, now);
 	}
+	if (!err && call->kind == CALL_READ)
+		n->calls->throughput.read_bytes += answer_bytes;
 	if (--call->callers == 0)
 		finish(n, call, err == 0);
 }
@@ -396,6 +404,11 @@ bool kv_node_group_load(const struct kv_node *n, uint32_t group, struct kv_group
 	*out = n->calls->groups[group].load;
 	out->leads = kv_replica_serving(n->list[group]->replica);
 	return true;
+}
+
+struct kv_throughput kv_node_throughput(const struct kv_node *n)
+{
+	return n->calls ? n->calls->throughput : (struct kv_throughput){0};
 }
 
 void kv__calls_new(struct kv_node *n)

@@ -10,7 +10,7 @@ void kv__calls_free(struct kv_node *n); /* after the replicas */
 
 /* Before a replica gets a request, and before its one answer leaves. */
 void kv__call_begin(struct node_group *g, struct kv_caller *c, struct slice body);
-void kv__call_end(struct kv_node *n, const struct kv_caller *c, int err);
+void kv__call_end(struct kv_node *n, const struct kv_caller *c, int err, size_t answer_bytes);
 
 void kv__call_txn_out(struct kv_node *n, struct kv_txn_frame *f); /* sets f->trace */
 void kv__call_txn_in(struct kv_node *n, const struct kv_txn_frame *f);

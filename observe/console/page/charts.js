@@ -1,4 +1,4 @@
-// Load and latency of the last hour. The pointer or the arrow keys pick a moment in all charts.
+// Throughput, load and latency of the last hour. The pointer or the arrow keys pick a moment in all charts.
 import {h, section} from './dom.js';
 import {clock, duration, number, size} from './units.js';
 
@@ -13,8 +13,11 @@ function linearScale(values, unit, format, suffix = '') {
 	return {height: value => value / top, format, ticks: [top, top / 2, 0].map(tick => format(tick) + suffix)};
 }
 
+const sizeUnit = values => 1024 ** Math.floor(Math.log2(Math.max(1024, ...values)) / 10);
+
 export const rateScale = values => linearScale(values, 1, number, '/s');
-export const sizeScale = values => linearScale(values, 1024 ** Math.floor(Math.log2(Math.max(1024, ...values)) / 10), size);
+export const sizeScale = values => linearScale(values, sizeUnit(values), size);
+const throughputScale = values => linearScale(values, sizeUnit(values), bytes => `${size(bytes)}/s`);
 
 // Logarithmic, or one stall would flatten the whole hour.
 function timeScale(values) {
@@ -88,13 +91,16 @@ function chart({id, title, lines, scale}, frame, ui) {
 		}));
 }
 
-function describe({series, step_seconds}, steps) {
+function describe({series, bytes, step_seconds}, steps) {
 	const line = (name, values, divisor) => ({
 		name,
 		values: [...Array(steps).fill(null), ...values].slice(-steps).map(v => v === null ? null : v / divisor),
 	});
 	const kinds = Object.keys(series);
 	return [{
+		id: 'throughput', title: 'Throughput', scale: throughputScale,
+		lines: Object.entries(bytes).map(([way, values]) => line(way, values, step_seconds)),
+	}, {
 		id: 'load', title: 'Load', scale: rateScale,
 		lines: kinds.filter(kind => kind !== 'sync').map(kind => line(`${kind}s`, series[kind].count, step_seconds)),
 	}, ...kinds.map(kind => ({

@@ -1,8 +1,9 @@
 // Fetches the state while somebody looks, and draws it. ../README.md has the answers' shapes.
 import {charts} from './charts.js';
 import {h, patch} from './dom.js';
-import {balancer, gaps, health, mounts, slow, volumes} from './lists.js';
+import {balancer, gaps, health, slow, volumes} from './lists.js';
 import {map} from './map.js';
+import {mounts, thisMount} from './mounts.js';
 import {shards} from './shards.js';
 import {clock} from './units.js';
 
@@ -14,6 +15,9 @@ const data = {view: null, takenMs: 0, history: null, failed: false};
 const ui = {
 	chosen: {}, // {node} or {group}
 	stops: {}, // where Tab enters the nodes and the groups
+	order: {}, // of the mounts: {column, sign}
+	filter: '',
+	mount: null, // the instance whose details show
 	range: null,
 	stepsBack: 0,
 	paused: false,
@@ -22,7 +26,7 @@ const ui = {
 		queueMicrotask(draw); // drawing itself can cause focus events
 	},
 	choose(chosen) {
-		ui.set({chosen});
+		ui.set({chosen, mount: null});
 		attempt(fetchHistory);
 	},
 };
@@ -43,7 +47,7 @@ function sections(view, isStale) {
 		health(view, isStale),
 		view.nodes && map(view, ui),
 		data.history && charts(data.history, ui),
-		mounts(view),
+		view.of === 'mount' ? thisMount(view.mounts) : mounts(view, ui),
 		slow(view),
 		view.volumes.length > 0 && volumes(view),
 		view.shards && shards(view, ui),

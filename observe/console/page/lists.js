@@ -1,4 +1,4 @@
-// The sections that are text: the state, slow calls, the balancer and mounts.
+// The sections that are text: the state, volumes, slow calls and the balancer.
 import {facts, h, section, sentence, userText} from './dom.js';
 import {ago, count, duration, number, size, sum} from './units.js';
 
@@ -29,6 +29,12 @@ function lastScrub({running, unchecked, age_seconds}) {
 	return ago(age_seconds) + (unchecked ? ` · ${unchecked} group${unchecked > 1 ? 's' : ''} not yet` : '');
 }
 
+function lastBackup(isKnown, seconds) {
+	if (!isKnown)
+		return 'unknown';
+	return seconds === null ? 'none yet' : ago(seconds);
+}
+
 function snapshotFacts({ready, broken, bytes, age_seconds}) {
 	return {
 		snapshots: ready + broken ? `${ready}${broken ? ` + ${broken} broken` : ''} · ${size(bytes)}` : 'none',
@@ -45,7 +51,7 @@ function siteFacts({state, standbys}) {
 	};
 }
 
-function totals({nodes, groups, mount_count, free_bytes, total_bytes, scrub, snapshots, site}) {
+function totals({nodes, groups, mount_count, free_bytes, total_bytes, scrub, snapshots, site, backup_known, health}) {
 	return facts({
 		'nodes up': `${nodes.filter(node => node.up).length} of ${nodes.length}`,
 		'groups led': `${groups.filter(group => group.leader).length} of ${groups.length}`,
@@ -53,6 +59,7 @@ function totals({nodes, groups, mount_count, free_bytes, total_bytes, scrub, sna
 		'free space': total_bytes > 0 && `${size(free_bytes)} of ${size(total_bytes)}`,
 		'data (estimate)': size(sum(groups.map(group => group.bytes))),
 		'on disks': size(sum(nodes.map(node => node.disk_used_bytes))),
+		'last backup': lastBackup(backup_known, health.backup_age_seconds),
 		...scrub && {'last scrub': lastScrub(scrub)},
 		...snapshots && snapshotFacts(snapshots),
 		...site && siteFacts(site),
@@ -60,15 +67,16 @@ function totals({nodes, groups, mount_count, free_bytes, total_bytes, scrub, sna
 }
 
 export function health(view, isStale) {
-	const {status, summary, findings = []} = view.health;
+	const {status, summary, findings = [], notes = []} = view.health;
 	return h(`section.${isStale ? 'unknown' : status}`, {id: 'health', 'aria-label': 'State'},
 		h('div.verdict', {},
 			h('b.badge', {role: 'status'}, isStale ? 'Last known' : LEVELS[status]),
 			h('p', {id: 'summary'}, sentence(summary), '.')),
-		findings.length > 0 && h('details', {},
+		(findings.length > 0 || notes.length > 1) && h('details', {},
 			h('summary', {}, 'All findings'),
 			h('ul.rows', {}, findings.map(({text, level, manual}) =>
-				row(sentence(text), level, h('p.soft', {}, `See ${manual}`))))),
+				row(sentence(text), level, h('p.soft', {}, `See ${manual}`))),
+			notes.map(text => row(sentence(text), 'note')))),
 		view.nodes && totals(view));
 }
 
@@ -138,42 +146,6 @@ export function balancer(view) {
 			part('moves', 'Under way', moves),
 			part('steps', 'Next', steps.map(plannedStep)),
 			part('decisions', 'Decided', decisions.map(decision))));
-}
-
-// ---- mounts ----
-
-function transactionFacts({open, commits, conflicts, aborts, unknown, mean_commit_seconds, staged_bytes}) {
-	return {
-		'open transactions': number(open),
-		commits: number(commits) + (commits ? ` · ${duration(mean_commit_seconds)} each` : ''),
-		conflicts: number(conflicts),
-		aborts: number(aborts),
-		'unknown outcomes': number(unknown),
-		staged: size(staged_bytes),
-	};
-}
-
-function mountRow(mount) {
-	const {inodes, inode_bytes, lease_objects, lease_bytes, lease_hits} = mount.caches;
-	return row(h('b', {}, mount.mount ? userText(mount.mount) : `Session ${mount.session}`),
-		mount.silent ? h('b.badge.warning', {}, `silent for ${duration(mount.age_seconds)}`)
-			: `up ${duration(mount.uptime_seconds)}`,
-		facts({
-			'calls/s': number(mount.calls_per_second),
-			'mean latency': mount.calls_per_second ? duration(mount.mean_seconds) : '–',
-			read: `${size(mount.read_bytes_per_second)}/s`,
-			written: `${size(mount.written_bytes_per_second)}/s`,
-			'cached inodes': `${number(inodes)} · ${size(inode_bytes)}`,
-			'leased objects': `${number(lease_objects)} · ${size(lease_bytes)}`,
-			'cache hits': number(lease_hits),
-			...mount.transactions && transactionFacts(mount.transactions),
-		}));
-}
-
-export function mounts(view) {
-	return section('mounts', view.of === 'mount' ? 'This mount' : 'Mounts', null,
-		view.mounts.length ? rows('mounts', view.mounts.map(mountRow), view.mount_count)
-			: h('p.soft', {}, 'No mount reports to the nodes.'));
 }
 
 // What this page cannot show.

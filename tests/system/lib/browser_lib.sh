@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Drives Debian's Chromium by WebDriver. Sourced after elastic_lib.sh, whose namespace has only loopback.
+# Drives Debian's Chromium by WebDriver. Sourced last, in a namespace that has only loopback.
 
 DRIVER=http://127.0.0.1:9515
 export CLEANUP=browser_cleanup
@@ -14,7 +14,7 @@ devtools() { drive goog/cdp/execute "{\"cmd\": \"$1\", \"params\": $2}"; }
 
 browser_start() {
 	HOME=$T TMPDIR=$T setsid chromedriver --port="${DRIVER##*:}" </dev/null >"$T/driver.log" 2>&1 3>&- &
-	remember driver $!
+	echo $! >"$T/pid.driver"
 	until_true 60 http "$DRIVER/status"
 	# Chromium has no sandbox for root. It sees only the pages of this test.
 	http "$DRIVER/session" -d '{"capabilities": {"alwaysMatch": {
@@ -24,9 +24,12 @@ browser_start() {
 			"--host-resolver-rules=MAP other.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]}}}}' |
 		jq -er .value.sessionId >"$T/session"
 }
-browser_cleanup() {
+browser_stop() {
 	[ ! -s "$T/session" ] || http -X DELETE "$DRIVER/session/$(cat "$T/session")" >/dev/null
-	[ ! -s "$T/pid.driver" ] || kill -KILL -- "-$(pid_of driver)"
+	[ ! -s "$T/pid.driver" ] || kill -KILL -- "-$(<"$T/pid.driver")"
+}
+browser_cleanup() {
+	browser_stop
 	fault_cleanup
 }
 
@@ -46,10 +49,10 @@ sees() { # sees CONDITION [TEXT...]: now, or within 25 s
 shows() { sees 'text(arg[0]).includes(arg[1])' "$@"; } # shows SELECTOR TEXT
 visit() { drive url "{\"url\": \"$1\"}" && sees 'one("#summary")'; }
 
-press() { # press KEY...
+press() { # press KEY...: by name, or single characters
 	drive actions "$(jq -n '{Tab: "\ue004", Enter: "\ue007", Escape: "\ue00c", End: "\ue010", Home: "\ue011",
-		Left: "\ue012", Right: "\ue014"} as $codes | {actions: [{type: "key", id: "keys",
-		actions: [$ARGS.positional[] | {type: ("keyDown", "keyUp"), value: $codes[.]}]}]}' --args "$@")"
+		Left: "\ue012", Right: "\ue014", Down: "\ue015"} as $codes | {actions: [{type: "key", id: "keys",
+		actions: [$ARGS.positional[] | {type: ("keyDown", "keyUp"), value: ($codes[.] // .)}]}]}' --args "$@")"
 }
 screen() { # screen WIDTH light|dark
 	devtools Emulation.setDeviceMetricsOverride "{\"width\": $1, \"height\": 900, \"deviceScaleFactor\": 1, \"mobile\": false}"

@@ -72,6 +72,8 @@ test_content() {
 	px scrub --wait
 	sees '/last scrub(now|.* ago)/.test(text("#health"))'
 	shows '#balancer' 'off, except for repairs'
+	shows '#mounts tbody' rw,cache=strict
+	js 'one("#mounts tbody button").click()'
 	sees '/cached inodes[1-9]/.test(text("#mounts"))'
 	sees 'one("#chart-write .line0").getAttribute("d") && one("#chart-sync .line1").getAttribute("d")'
 	inside axes
@@ -86,6 +88,22 @@ agrees_with_df() {
 agrees_with_health() { # but for the figures of a backlog, which change between the two looks
 	{ js 'text("#summary")'; px health -o json | jq '.summary + "."' || true; } | jq -es '
 		map(ascii_downcase | gsub("`"; "") | sub("[^ ]+ left to copy[^;]*"; "backlog")) | length == 2 and .[0] == .[1]'
+}
+
+has_moved() { # has_moved N read|written: the large file, and only one copy of it
+	http "http://$(port "$1")/history.json" | jq -en "input.bytes.$2 | add / 1048576 | ., (. >= 4 and . < 8)"
+}
+test_throughput_and_backup() {
+	endpoints
+	soon has_moved 0 written
+	soon has_moved 1 written
+	never has_moved 1 read
+	shows '#health' 'last backupnone yet'
+	px backup "$T/backup.tar"
+	sees '/last backup(now|[0-9.]+.(s|min) ago)/.test(text("#health"))'
+	soon has_moved 1 read
+	sees '/^Throughputread.*written.*00.KiB.s/.test(text("#history figure"))'
+	sees 'one("#chart-throughput .line1").getAttribute("d").includes("L")'
 }
 
 test_volumes() {
@@ -114,7 +132,7 @@ test_keyboard() {
 	shows '#detail' 'Group 4'
 	sees 'all("#nodes .chosen").length === 3'
 	press Escape Tab Tab Enter Tab Left
-	focus_on chart-load
+	focus_on chart-throughput
 	sees '!one("#detail") && one("#chart-sync").ariaValueNow === "358"'
 }
 
@@ -125,6 +143,7 @@ test_frozen_nodes_and_hostile_names() {
 	mkdir "$MNT/$FILE"$'\xe2\x80\xae' &
 	call=$!
 	shows '#health' 'CriticalNo majority'
+	shows '#health' 'last backupunknown'
 	shows '#node-3' '× down'
 	shows '#node-3' "$HOSTNAME"
 	shows '#volumes' /home/secret
@@ -168,7 +187,7 @@ test_no_names_for_others() {
 
 test_a_mount_shows_itself() {
 	visit "http://$(port 0)/"
-	shows '#mounts' "This mount$HOSTNAME:$MNT"
+	shows '#mounts' "This mount$HOSTNAME:${MNT}moderw,cache=strict"
 	shows '#slow' "/$FILE"
 	sees '!one("#map") && one("#chart-call .line0").getAttribute("d")'
 	picture mount
@@ -230,6 +249,35 @@ test_a_node_with_two_disks() {
 	sees 'all("dt").some(e => e.textContent === "--blocks disk")'
 	looks_right two-disks
 	js 'one("#node-1").click()'
+}
+
+lists_mounts() { # lists_mounts PATTERN: for the numbers of all rows, joined by commas
+	sees 'all("#mounts tbody tr").map(e => e.id.replace("mount-", "")).join().match(arg[0])' "^$1\$"
+}
+test_two_hundred_mounts() {
+	inside addMounts
+	shows '#mounts-count' '200 mounts · 4 silent'
+	lists_mounts '50,100,150,200,1,2,3(,[0-9]+){193}'
+	looks_right mounts
+	js 'one("#sort-mode").click()'
+	lists_mounts '4,16,40,.*,189,196'
+	js 'one("#sort-written").focus()'
+	press Enter
+	lists_mounts '199,198,.*,1,50,100,150,200'
+	shows '[aria-sort=descending]' Written
+	press Enter Tab Down Enter
+	sees "text('#source') !== $(js 'text("#source")')"
+	lists_mounts '1,2,detail,3,.*,199,50,100,150,200'
+	shows '#mount-detail' session2
+	looks_right mounts-sorted
+	press End Escape
+	sees 'one("#mount-200 :focus") && one(".scroller").scrollTop > 0 && one("#mounts").offsetHeight < innerHeight'
+	js 'one("#mounts-filter").focus()'
+	press B 1 9 ' ' f s
+	lists_mounts 191,194,197
+	shows '#mounts-count' '3 of 200 mounts'
+	press '('
+	shows '#mounts' 'No mount matches'
 }
 
 test_a_hundred_nodes() {

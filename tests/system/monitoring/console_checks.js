@@ -3,7 +3,11 @@
 	overflow() {
 		const sticksOut = e => e.getBoundingClientRect().right > document.documentElement.clientWidth;
 		const spills = e => e.clientWidth > 0 && e.scrollWidth > e.clientWidth + 1 && !e.matches('.stack');
-		return [...document.querySelectorAll('html, body *')].filter(e => sticksOut(e) || spills(e));
+		const folded = document.querySelectorAll('details:not([open])'); // their layout may be out of date
+		folded.forEach(e => e.toggleAttribute('open'));
+		const failing = [...document.querySelectorAll('html, body *')].filter(e => sticksOut(e) || spills(e));
+		folded.forEach(e => e.toggleAttribute('open'));
+		return failing;
 	},
 
 	// Text needs a contrast of 4.5 (WCAG 2, level AA), on a ground that fits the scheme.
@@ -48,6 +52,29 @@
 				view.nodes = Array.from({length: 100}, (_, i) => ({...view.nodes[0], id: i + 1, up: i !== 41}));
 				view.groups = Array.from({length: 128}, (_, id) =>
 					({...view.groups[0], id, copies: [0, 33, 67].map(step => (id + step) % 100 + 1).map(copy)}));
+			}
+			return Response.json(answer);
+		};
+		return [];
+	},
+
+	// The same with 200 mounts. Every 50th is silent, and every 7th is too old to report its mode.
+	addMounts() {
+		const fetch = window.fetch;
+		const mount = n => ({
+			instance: n, session: n, mount: `web${n}:/srv${n === 3 ? '/long'.repeat(30) : ''}`,
+			silent: n % 50 === 0, age_seconds: n % 50 ? 1 : 17 * n, uptime_seconds: n ** 3, version: n % 7 ? '0.6.0' : '0.5.0',
+			caches: {inodes: n, inode_bytes: n ** 3, lease_objects: n, lease_bytes: n, lease_hits: n},
+			cache: n % 7 ? ['strict', 'close', 'fsync'][n % 3] : undefined, read_only: n % 4 === 0,
+			calls_per_second: n % 50 * n, mean_seconds: 1 / n ** 2,
+			read_bytes_per_second: 1e9 / n, written_bytes_per_second: n ** 4,
+		});
+		window.fetch = async (...request) => {
+			const answer = await (await fetch(...request)).json();
+			const {view} = answer;
+			if (view) {
+				view.mount_count = 200;
+				view.mounts = Array.from({length: 200}, (_, i) => mount(i * 77 % 200 + 1));
 			}
 			return Response.json(answer);
 		};

@@ -7,7 +7,7 @@
 static const char *const names[] = {"call", NULL};
 static struct timeline_recorder recorder;
 static struct metric_histogram times;
-static uint64_t now;
+static uint64_t now, read_bytes, written_bytes;
 
 static uint64_t mono_ns(struct env *e)
 {
@@ -21,9 +21,11 @@ static void timer_set(struct env *e, struct env_timer *t, uint64_t at_ns)
 	t->at_ns = at_ns;
 }
 
-static void read_times(void *ctx, struct metric_histogram *totals)
+static void read_times(void *ctx, struct timeline_totals *out)
 {
-	totals[0] = *(struct metric_histogram *)ctx;
+	out->times[0] = *(struct metric_histogram *)ctx;
+	out->bytes[TIMELINE_READ] = read_bytes;
+	out->bytes[TIMELINE_WRITTEN] = written_bytes;
 }
 
 static void setup(void)
@@ -31,6 +33,7 @@ static void setup(void)
 	static struct env env = {.mono_ns = mono_ns, .timer_set = timer_set};
 
 	now = 3 * NS_PER_S;
+	read_bytes = written_bytes = 0;
 	times = (struct metric_histogram){0};
 	recorder = (struct timeline_recorder){&env, read_times, &times, .history.names = names};
 	timeline_start(&recorder);
@@ -50,6 +53,8 @@ static const char *column(const struct timeline *h, uint64_t steps, const char *
 	json_t *all = timeline_json(h, steps, now);
 	const json_t *series = json_object_get(json_object_get(all, "series"), "call");
 
+	if (!json_object_get(series, field))
+		series = json_object_get(all, "bytes");
 	text[json_dumpb(json_object_get(series, field), text, sizeof(text) - 1, JSON_COMPACT)] = '\0';
 	json_decref(all);
 	return text;
@@ -128,7 +133,41 @@ static void a_sum_weighs_the_means(void)
 	CHECK_TRUE(atol(column(&sum, 9, "p99_us") + 1) > 800);
 }
 
+static void bytes_travel_and_add_up(void)
+{
+	static struct timeline sum = {.names = names};
+
+	read_bytes = 50000000000;
+	step(1, 1);
+	written_bytes = 7;
+	recorder.timer.at_ns += TIMELINE_STEP_NS;
+	step(1, 1);
+	take(&sum, TIMELINE_STEPS, now);
+	timeline_add(&sum, &recorder.history);
+	CHECK_STR_EQ(column(&sum, 9, "read"), "[100000000000,null,0]");
+	CHECK_STR_EQ(column(&sum, 9, "written"), "[0,null,14]");
+}
+
+static void a_sum_with_an_older_node_has_no_bytes(void)
+{
+	static struct timeline older = {.names = names};
+	json_t *answer;
+
+	step(1, 1);
+	answer = timeline_json(&recorder.history, 1, now);
+	CHECK_OK(json_object_del(answer, "bytes"));
+	CHECK_TRUE(timeline_take(&older, answer, now));
+	json_decref(answer);
+	read_bytes = 5;
+	step(1, 1);
+	timeline_add(&recorder.history, &older);
+	CHECK_STR_EQ(column(&recorder.history, 9, "count"), "[2,1]");
+	CHECK_STR_EQ(column(&recorder.history, 9, "read"), "[null,5]");
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST_WITH(setup, NULL, bytes_travel_and_add_up),
+	CHECK_TEST_WITH(setup, NULL, a_sum_with_an_older_node_has_no_bytes),
 	CHECK_TEST_WITH(setup, NULL, an_idle_step_is_zero_and_a_missed_one_a_gap),
 	CHECK_TEST_WITH(setup, NULL, the_percentile_follows_the_slowest_hundredth),
 	CHECK_TEST_WITH(setup, NULL, it_keeps_one_hour),

@@ -151,6 +151,7 @@ test_the_check_of_the_release_notes() {
 	for n in 1 2; do soon logs $n 'its replica on this node is deleted'; done
 	soon px groups members 1 1,2,3
 	type_page reference/release-notes 'Check your data' 4
+	px upgrade --finish
 	nothing_is_lost
 }
 test_a_kept_copy_moves_only_when_its_node_is_given_up() {

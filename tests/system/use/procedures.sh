@@ -145,7 +145,7 @@ test_hard_disks() {
 		done
 		power_on $m
 		booted $m
-		on $m systemctl start network-online.target
+		on $m 'mkdir /ssd; systemctl start network-online.target'
 	done
 	type_page deploy/hard-disks 'Set it up'
 	on n1 'paxfs balance --wait; paxfs put bash </usr/bin/bash'

@@ -24,6 +24,8 @@ struct audit {
 	uint32_t count;
 	uint64_t hidden, hidden_stored, copies, copies_named, digest;
 	uint64_t uncounted; /* a checksum: the keys of volumes, less their counters */
+	uint64_t indexed_since;
+	uint64_t unindexed; /* a checksum: the history since then, less the index */
 	bool unreadable;
 };
 
@@ -169,6 +171,21 @@ static void on_sums(struct audit *a, struct slice key, struct slice value)
 	a->accounts[0].stored = dec_u64(&d);
 }
 
+static void on_marks(struct audit *a, struct slice key, struct slice value)
+{
+	struct dec d;
+
+	(void)key;
+	dec_init(&d, value);
+	a->indexed_since = dec_u64(&d);
+}
+
+static void on_index(struct audit *a, struct slice key, struct slice value)
+{
+	(void)value;
+	a->unindexed -= crc32c(key.p[9], key.p + 1, 8);
+}
+
 static void on_history(struct audit *a, struct slice key, struct slice record)
 {
 	uint64_t until = be64_get(record.p + 8);
@@ -180,6 +197,8 @@ static void on_history(struct audit *a, struct slice key, struct slice record)
 		i--;
 	a->accounts[i].counted += be32_get(record.p + 16);
 	a->hidden += hidden;
+	if (a->indexed_since > 0 && until > a->indexed_since)
+		a->unindexed += crc32c(hidden, record.p + 8, 8);
 	a->copies_named += !hidden && record.len == RECORD_HEAD;
 }
 
@@ -192,6 +211,8 @@ static void check_accounts(const struct audit *a)
 				      a->group, x->counted, x->stamp, x->stored);
 	if (a->uncounted && !a->unreadable)
 		sim_violation("the counters of volumes in group %u differ from its keys", a->group);
+	if (a->unindexed)
+		sim_violation("the index of group %u differs from its history", a->group);
 	if (a->hidden != a->hidden_stored)
 		sim_violation("group %u has %" PRIu64 " hidden blocks, and accounts for %" PRIu64,
 			      a->group, a->hidden, a->hidden_stored);
@@ -209,6 +230,7 @@ void sim_places_audit(struct engine_group *g, uint32_t group)
 	if (store_engine_load(&a.store) == 0 && all(&a, TABLE_DATA, "", "", on_key) &&
 	    all(&a, TABLE_BLOCK, "", "", on_key) && all(&a, TABLE_TXN, "J", "K", on_journal) &&
 	    all(&a, TABLE_STATE, "tp", "tq", on_pin) && all(&a, TABLE_STATE, "th", "ti", on_sums) &&
+	    all(&a, TABLE_STATE, "tw", "tx", on_marks) && all(&a, TABLE_STATE, "x", "y", on_index) &&
 	    all(&a, TABLE_HISTORY, "", "", on_history) &&
 	    all(&a, TABLE_STATE, "u", "v", on_counter))
 		check_accounts(&a);

@@ -2,7 +2,9 @@
  *
  * HISTORY: escaped key | 0 0 | until be64 -> written be64 | until be64 | size be32 | stored value.
  * A pin at T sees the record if written <= T < until. The value of a block stands in COPIES instead,
- * under the same key. A deleted block stays in DATA, and a record with HIDDEN in its key hides it. */
+ * under the same key. A deleted block stays in DATA, and a record with HIDDEN in its key hides it.
+ *
+ * In STATE, the index for sweeps: 'x' | until be64 | hidden u8 | key -> nothing. */
 #include "base/bytes.h"
 #include "txn/machine/tsm_internal.h"
 
@@ -12,7 +14,7 @@
 #define MERGE_ITEMS  256u /* records that a scan at a pin looks at in one go */
 #define PASS_CHARGE  64u  /* bytes that a scan counts for each record that it does not show */
 #define SWEEP_ITEMS  512u /* and one SWEEP */
-#define SWEEP_PLACE  4u	  /* records that a marked place counts for */
+#define INDEX_HEAD   10u  /* bytes before the user's key */
 #define OBJECT_BYTES (TXN_KEY_HEAD - 1u)
 
 struct kept {
@@ -55,6 +57,22 @@ static struct slice kept_key(struct buf *out, struct slice key, uint64_t until)
 	buf_add_be64(out, until);
 	buf_must(out);
 	return buf_slice(out);
+}
+
+static struct slice index_key(struct buf *out, uint64_t until, bool hidden, struct slice key)
+{
+	buf_reset(out);
+	buf_add_u8(out, 'x');
+	buf_add_be64(out, until);
+	buf_add_u8(out, hidden); /* the target of a move may have both records for a while */
+	buf_add_slice(out, key);
+	buf_must(out);
+	return buf_slice(out);
+}
+
+static bool is_indexed(const struct tsm *t, uint64_t until)
+{
+	return t->marks.since > 0 && until > t->marks.since;
 }
 
 static struct slice user_key(struct buf *out, struct slice kept)
@@ -359,6 +377,9 @@ static void kept_put(struct tsm *t, struct slice key, const struct kept *k, stru
 	else if (!k->hidden && !k->moved)
 		txn__store_put(t, TXN_TABLE_COPIES, kept, value);
 	txn__store_put(t, TXN_TABLE_HISTORY, kept, buf_slice(&t->enc));
+	if (is_indexed(t, k->until))
+		txn__store_put(t, TXN_TABLE_STATE, index_key(&t->pins.key, k->until, k->hidden, key),
+			       slice_str(""));
 	if (k->hidden && t->cfg.store->hidden)
 		t->cfg.store->hidden(t->cfg.store, key);
 	t->pins.hidden += k->hidden;
@@ -372,6 +393,8 @@ static void kept_del(struct tsm *t, struct slice key, const struct kept *k)
 	if (is_block(key) && !k->hidden)
 		txn__store_del(t, TXN_TABLE_COPIES, kept);
 	txn__store_del(t, TXN_TABLE_HISTORY, kept);
+	if (is_indexed(t, k->until))
+		txn__store_del(t, TXN_TABLE_STATE, index_key(&t->pins.key, k->until, k->hidden, key));
 	t->pins.hidden -= k->hidden;
 	txn__pins_charge(t, k->until, -(int64_t)k->size);
 }
@@ -523,16 +546,19 @@ struct sweep {
 	int err;
 };
 
-static bool sweep_item(void *ctx, struct slice key, struct slice record)
+static bool step_ends_at(struct sweep *s, struct slice key)
 {
-	struct sweep *s = ctx;
+	if (s->looked++ < SWEEP_ITEMS)
+		return false;
+	s->err = buf_set(&s->next, key);
+	return true;
+}
+
+static bool note_if_garbage(struct sweep *s, struct slice key, struct slice record)
+{
 	const struct tsm_move *m = &s->t->moves.last;
 	struct kept k;
 
-	if (s->looked++ == SWEEP_ITEMS) {
-		s->err = buf_set(&s->next, key);
-		return false;
-	}
 	if (m->state == TSM_MOVE_TAKING && txn__history_within(m->from, m->to, key))
 		return true; /* these mirror the source's */
 	s->err = kept_decode(key, record, &k);
@@ -541,6 +567,32 @@ static bool sweep_item(void *ctx, struct slice key, struct slice record)
 		enc_bytes(&s->garbage, slice_of(record.p, RECORD_HEAD));
 	}
 	return !s->err;
+}
+
+static bool sweep_item(void *ctx, struct slice key, struct slice record)
+{
+	return !step_ends_at(ctx, key) && note_if_garbage(ctx, key, record);
+}
+
+static bool sweep_index_entry(void *ctx, struct slice entry, struct slice value)
+{
+	struct sweep *s = ctx;
+	struct pins *p = &s->t->pins;
+	struct slice kept;
+	int err;
+
+	(void)value;
+	if (entry.len <= INDEX_HEAD || entry.len > INDEX_HEAD + KEY_SIZE_MAX)
+		s->err = ERR_CORRUPT;
+	if (s->err || step_ends_at(s, entry))
+		return false;
+	kept = kept_key(&p->key, slice_of(entry.p + INDEX_HEAD, entry.len - INDEX_HEAD),
+			entry.p[INDEX_HEAD - 1] ? HIDDEN : be64_get(entry.p + 1));
+	err = store_get(s->t, TXN_TABLE_HISTORY, kept, &p->record);
+	if (err == ERR_NOT_FOUND)
+		return true;
+	s->err = err;
+	return !err && note_if_garbage(s, kept, buf_slice(&p->record));
 }
 
 static void sweep_garbage(struct tsm *t, struct slice garbage)
@@ -560,33 +612,30 @@ static void sweep_garbage(struct tsm *t, struct slice garbage)
 	buf_release(&key);
 }
 
-/* Without marks, all history is one run. */
-static int sweep_marked(struct sweep *s, struct slice cursor)
+/* @cursor is a key of the table that this pass reads. */
+static int find_garbage(struct sweep *s, struct slice cursor)
 {
 	struct txn_store *store = s->t->cfg.store;
-	const uint32_t first = txn__history_place(cursor);
+	const struct period p = s->t->marks.sweep[0];
+	const struct slice none = {0};
+	struct buf from = BUF_INIT, to = BUF_INIT;
+	int err;
 
-	for (uint32_t from = first, to = TXN_PLACES;
-	     txn__marks_narrow(s->t, s->t->marks.sweep[0], &from, &to); from = to, to = TXN_PLACES) {
-		uint8_t a[4], b[4];
-		struct slice low = from == first ? cursor : txn__history_bound(a, from);
-		struct slice high = to < TXN_PLACES ? txn__history_bound(b, to) : (struct slice){0};
-		int err;
-
-		if (s->looked >= SWEEP_ITEMS)
-			return buf_set(&s->next, low);
-		err = store->scan(store, TXN_TABLE_HISTORY, low, high, sweep_item, s);
-		if (err || s->err || s->next.len > 0)
-			return err;
-		s->looked += SWEEP_PLACE;
-	}
-	return s->t->err;
+	if (!is_indexed(s->t, p.after + 1))
+		return store->scan(store, TXN_TABLE_HISTORY, cursor, none, sweep_item, s);
+	if (cursor.len == 0)
+		cursor = index_key(&from, p.after + 1, false, none);
+	err = store->scan(store, TXN_TABLE_STATE, cursor, index_key(&to, p.upto + 1, false, none),
+			  sweep_index_entry, s);
+	buf_release(&from);
+	buf_release(&to);
+	return err;
 }
 
 void txn__history_sweep(struct tsm *t, struct buf *cursor)
 {
 	struct sweep s = {.t = t};
-	int err = sweep_marked(&s, buf_slice(cursor));
+	int err = find_garbage(&s, buf_slice(cursor));
 
 	if (!err)
 		err = s.err || buf_ok(&s.garbage) ? s.err : ERR_NOMEM;

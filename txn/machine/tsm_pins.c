@@ -372,6 +372,13 @@ static void on_drop(struct tsm *t, uint64_t id)
 					p < s->list.items + s->list.count ? p->stamp : t->last});
 }
 
+/* No pin sees loose bytes. Only those of an incoming range may outlast the last pass. */
+static bool index_missed_garbage(const struct tsm *t)
+{
+	return t->pins.sweeps == 0 && t->pins.list.loose_bytes > 0 && t->marks.since > 0 &&
+	       t->marks.sweep[0].after >= t->marks.since && t->moves.last.state != TSM_MOVE_TAKING;
+}
+
 static void on_sweep(struct tsm *t)
 {
 	struct pins *s = &t->pins;
@@ -384,6 +391,8 @@ static void on_sweep(struct tsm *t)
 		txn__marks_save(t);
 	}
 	s->dirty = true;
+	if (index_missed_garbage(t))
+		sweep_period(t, PERIOD_ALWAYS);
 	s->step_began_ns = s->cursor.len > 0 && t->cfg.sweeper ? t->now_ns : 0;
 	txn__arm(t, &s->sweep_due_ns, s->step_began_ns ? MS_NS : SWEEP_NS);
 	if (s->cursor.len == 0 && t->cfg.sweeper && t->cfg.sweeper->group == t->cfg.group) {

@@ -287,38 +287,105 @@ static void a_digest_goes_on_behind_many_newer_keys(void)
 
 /* ---- sweeps ---- */
 
-static void a_sweep_skips_older_and_newer_history(void)
+static size_t old_values(struct txm_group *g)
+{
+	return txn_mem_count(g->h.mem[0], TXN_TABLE_HISTORY);
+}
+
+static uint64_t entries_to_sweep(struct txm_group *g, uint64_t id)
 {
 	uint64_t slot;
 
+	txm_settle(g);
+	CHECK_OK(txm_pin_command(g, TSM_PIN_DROP, id, 0));
+	slot = g->h.slot;
+	txm_settle(g);
+	return g->h.slot - slot;
+}
+
+/* Only pin 2 sees three of the old values. All lie in one place. */
+static void keep_three_among_1200(void)
+{
 	put_many(1, 'T', 600);
-	txm_pin(1, false);
+	txm_pin(1, true);
 	put_many(1, 'T', 600);
-	put(2, 'T', "a", "old");
-	txm_pin(2, false);
-	put(2, 'T', "a", "new");
-	txm_pin(3, false);
+	put(1, 'T', "a", "old");
+	put(1, FS_KIND_BLOCK, "hidden", "old");
+	put(1, FS_KIND_BLOCK, "uncovered", "old");
+	txm_pin(2, true);
+	put(1, 'T', "a", "new");
+	put(1, FS_KIND_BLOCK, "hidden", NULL);
+	put(1, FS_KIND_BLOCK, "uncovered", NULL);
+	txm_pin(3, true);
+	put(1, FS_KIND_BLOCK, "uncovered", "new");
 	put_many(1, 'T', 600);
-	CHECK_OK(txm_pin_command(S, TSM_PIN_DROP, 2, 0));
-	slot = S->h.slot;
+	CHECK_INT_EQ(old_values(S), 1203);
+}
+
+static void a_sweep_skips_older_and_newer_history(void)
+{
+	keep_three_among_1200();
+	CHECK_U64_EQ(entries_to_sweep(S, 2), 1);
+	CHECK_INT_EQ(old_values(S), 1200);
+	CHECK_U64_EQ(entries_to_sweep(S, 3), 2);
+	CHECK_INT_EQ(old_values(S), 600);
+}
+
+static void the_index_follows_a_move(void)
+{
+	keep_three_among_1200();
+	move();
+	CHECK_U64_EQ(entries_to_sweep(T, 2), 1);
+	CHECK_INT_EQ(old_values(T), 1200);
 	txm_settle(S);
-	CHECK_U64_EQ(S->h.slot, slot + 1);
-	CHECK_INT_EQ(txn_mem_count(S->h.mem[0], TXN_TABLE_HISTORY), 1200);
+	CHECK_TRUE(txn_mem_count(S->h.mem[0], TXN_TABLE_STATE) < 20);
+}
+
+static void a_pin_from_before_the_index_is_swept(void)
+{
+	S->h.marks = false;
+	keep_three_among_1200();
+	S->h.marks = true;
+	txm_pin(4, false);
+	CHECK_U64_EQ(entries_to_sweep(S, 2), 3);
+	CHECK_INT_EQ(old_values(S), 1200);
+}
+
+static void pretend_marks_since_the_start(struct tsm *t, struct txn_mem *mem)
+{
+	txn_mem_begin(mem);
+	t->in_entry = t->marks.allowed = true;
+	txn__marks_begin(t, 1);
+	t->in_entry = false;
+	txn_mem_commit(mem);
+}
+
+static void a_value_that_the_index_lacks_goes_with_the_oldest_pin(void)
+{
+	S->h.marks = false;
+	keep_three_among_1200();
+	for (unsigned i = 0; i < 2; i++)
+		pretend_marks_since_the_start(S->h.tsm[i], S->h.mem[i]);
+	(void)entries_to_sweep(S, 2);
+	CHECK_INT_EQ(old_values(S), 1203);
+	(void)entries_to_sweep(S, 1);
+	CHECK_INT_EQ(old_values(S), 600);
 }
 
 static void a_drop_amid_a_sweep_gets_a_pass_of_its_own(void)
 {
-	put_many(2, 'T', 600);
-	put(1, 'T', "a", "old");
 	txm_pin(1, false);
 	put_many(2, 'T', 600);
+	put(1, 'T', "a", "old");
 	txm_pin(2, false);
+	put_many(2, 'T', 600);
+	txm_pin(3, false);
 	put(1, 'T', "a", "new");
-	CHECK_OK(txm_pin_command(S, TSM_PIN_DROP, 1, 0));
-	CHECK_OK(txm_pin_command(S, TSM_PIN_SWEEP, 0, 0));
 	CHECK_OK(txm_pin_command(S, TSM_PIN_DROP, 2, 0));
+	CHECK_OK(txm_pin_command(S, TSM_PIN_SWEEP, 0, 0));
+	CHECK_OK(txm_pin_command(S, TSM_PIN_DROP, 3, 0));
 	txm_settle(S);
-	CHECK_INT_EQ(txn_mem_count(S->h.mem[0], TXN_TABLE_HISTORY), 0);
+	CHECK_INT_EQ(old_values(S), 0);
 }
 
 /* ---- against a model ---- */
@@ -436,6 +503,9 @@ static const struct check_test tests[] = {
 	TEST(a_digest_depends_on_keys_values_and_salt_alone),
 	TEST(a_digest_goes_on_behind_many_newer_keys),
 	TEST(a_sweep_skips_older_and_newer_history),
+	TEST(the_index_follows_a_move),
+	TEST(a_pin_from_before_the_index_is_swept),
+	TEST(a_value_that_the_index_lacks_goes_with_the_oldest_pin),
 	TEST(a_drop_amid_a_sweep_gets_a_pass_of_its_own),
 	TEST(changes_and_sweeps_are_exact_through_upgrades_and_moves),
 };

@@ -13,6 +13,10 @@
 #define EFFORT_LOOKUP 256u
 #define EFFORT_PLACE  8192u
 
+#define ITEM_BYTES_MAX (KEY_SIZE_MAX + TSM_QUERY_VALUE_MAX + 16u)
+#define NAMED_ENOUGH   (512u << 10) /* bytes of values: they fill a link while the next page comes */
+#define BIRTHS_ENOUGH  4u
+
 #define STAMP_LIVE UINT64_MAX
 
 struct query {
@@ -21,16 +25,20 @@ struct query {
 	uint64_t want;	      /* the stamp of that state */
 	struct period period; /* between the two states */
 	uint64_t spent;
+	uint64_t named;	 /* bytes of the items' values, also of those left out */
 	bool advanced;	 /* some keys are done */
 	struct buf next; /* the page has ended before this key; empty: it goes on */
 	struct tsm_query_page page;
 	struct buf items;
+	uint32_t births;   /* new blocks in a row whose stamp the scan did not know */
+	struct buf resume; /* the scan starts again here, for another need; empty: it does not */
 
 	/* Of the present run of places. */
 	struct buf replaced; /* keys with an old value that only one state has: enc_bytes */
 	struct dec pending;  /* in `replaced` */
 	struct buf last;     /* the key of the last old value */
 	bool last_listed;
+	bool has_old_blocks; /* otherwise no block is hidden */
 	struct buf limit; /* `replaced` is complete only below this key; empty: in the whole run */
 };
 
@@ -124,6 +132,7 @@ static void item_add(struct query *q, struct tsm_query_item item)
 	enc_u64(&q->items, item.exists ? item.size + 1 : 0);
 	enc_bytes(&q->items, item.value);
 	q->page.count++;
+	q->named += item.size;
 	q->spent += EFFORT_RECORD + item.key.len + item.value.len;
 }
 
@@ -156,10 +165,18 @@ static bool fills_page(const struct query *q, const struct buf *b)
 	return q->ask.page_bytes > 0 && b->len >= q->ask.page_bytes;
 }
 
+/* A withheld page is built twice, and that would read its blocks twice. */
+static bool ends_while_few(const struct query *q)
+{
+	return q->ask.op == TSM_QUERY_FEW_CHANGES && q->named >= NAMED_ENOUGH + q->items.len &&
+	       q->items.len + ITEM_BYTES_MAX > TSM_QUERY_FEW_BYTES;
+}
+
 /* All keys below @key are done. False: the page ends here. */
 static bool goes_on_at(struct query *q, struct slice key)
 {
-	if (!has_ended(q) && q->advanced && (q->spent >= q->ask.effort || fills_page(q, &q->items)))
+	if (!has_ended(q) && q->advanced &&
+	    (q->spent >= q->ask.effort || fills_page(q, &q->items) || ends_while_few(q)))
 		note_error(q, buf_set(&q->next, key));
 	return !has_ended(q);
 }
@@ -249,6 +266,7 @@ static bool note_replaced(void *ctx, struct slice key, uint64_t written, uint64_
 		q->last_listed = false;
 	}
 	count_record(q, bytes);
+	q->has_old_blocks |= txn_key_is_block(key);
 	if (in_older != in_newer && !q->last_listed && !skips(q, key_kind(key))) {
 		enc_bytes(&q->replaced, key);
 		q->last_listed = true;
@@ -279,13 +297,25 @@ static bool is_within(struct period p, struct slice stored)
 	return p.after < txn__stored_stamp(stored) && txn__stored_stamp(stored) <= p.upto;
 }
 
+/* Among new blocks, a scan that reads each is cheaper than one that looks each up. */
+static enum txn_need scan_need(const struct query *q)
+{
+	if (skips(q, FS_KIND_BLOCK))
+		return TXN_NEED_NOTHING;
+	return q->births >= BIRTHS_ENOUGH ? TXN_NEED_HEADER : TXN_NEED_LENGTH;
+}
+
 /* History has all other changes. A block may be hidden, and a scan may not know its stamp. */
 static void add_if_created(struct query *q, struct slice key, struct slice stored)
 {
-	if (txn_key_is_block(key) &&
-	    (txn__stored_stamp(stored) > 0 ? is_within(q->period, stored)
-					   : txn__block_may_be_new(q->t, key, q->period.after)))
-		stored = look_up(q, key, q->period.upto, TXN_NEED_HEADER);
+	if (txn_key_is_block(key)) {
+		bool has_stamp = txn__stored_stamp(stored) > 0;
+
+		if (has_stamp ? q->has_old_blocks && is_within(q->period, stored)
+			      : txn__block_may_be_new(q->t, key, q->period.after))
+			stored = look_up(q, key, q->period.upto, TXN_NEED_HEADER);
+		q->births = is_within(q->period, stored) ? q->births + !has_stamp : 0;
+	}
 	if (is_within(q->period, stored))
 		change_add(q, key, q->want == q->period.upto ? stored : (struct slice){0});
 }
@@ -293,31 +323,48 @@ static void add_if_created(struct query *q, struct slice key, struct slice store
 static bool visit_live(void *ctx, struct slice key, struct slice stored)
 {
 	struct query *q = ctx;
+	enum txn_need need = q->t->cfg.store->need;
 
+	if (need != scan_need(q)) {
+		note_error(q, buf_set(&q->resume, key));
+		return false;
+	}
 	if (!add_replaced(q, key) && goes_on_at(q, key) && !skips(q, key_kind(key)))
 		add_if_created(q, key, stored);
 	q->advanced = true;
-	count_record(q, txn_key_is_block(key) ? 0 : stored.len);
+	count_record(q, txn_key_is_block(key) && need != TXN_NEED_HEADER ? 0 : stored.len);
 	return !has_ended(q);
+}
+
+static void scan_live(struct query *q, struct slice from, struct slice to)
+{
+	struct txn_store *s = q->t->cfg.store;
+	struct buf at = BUF_INIT;
+
+	do {
+		s->need = scan_need(q);
+		note_error(q, s->scan(s, TXN_TABLE_DATA, from, to, visit_live, q));
+		buf_move(&at, &q->resume);
+		from = buf_slice(&at);
+	} while (from.len > 0 && !has_ended(q));
+	s->need = TXN_NEED_ALL;
+	buf_release(&at);
 }
 
 /* One page reads both tables: between two pages, a write may move a value into the history. */
 static void changes_in_run(struct query *q, struct slice from, struct slice to)
 {
-	struct txn_store *s = q->t->cfg.store;
-
 	CHECK(q->limit.len == 0 && slice_cmp(from, to) < 0);
 	buf_reset(&q->replaced);
 	buf_reset(&q->last);
+	q->has_old_blocks = false;
 	note_error(q, txn__history_scan(q->t, from, to, note_replaced, q));
 	note_error(q, buf_ok(&q->replaced) ? 0 : ERR_NOMEM);
 	if (q->t->err)
 		return;
 	dec_init(&q->pending, buf_slice(&q->replaced));
 	to = q->limit.len > 0 ? buf_slice(&q->limit) : to;
-	s->need = skips(q, FS_KIND_BLOCK) ? TXN_NEED_NOTHING : TXN_NEED_LENGTH;
-	note_error(q, s->scan(s, TXN_TABLE_DATA, from, to, visit_live, q));
-	s->need = TXN_NEED_ALL;
+	scan_live(q, from, to);
 	(void)add_replaced(q, to);
 	if (!has_ended(q))
 		buf_move(&q->next, &q->limit);

@@ -11,7 +11,7 @@
 
 static struct {
 	char text[4096]; /* name=value for each item, or name- if it is absent */
-	uint64_t pages, visited, sum, keys;
+	uint64_t pages, items, visited, sum, keys;
 } got;
 
 static void setup(void)
@@ -50,6 +50,7 @@ static int read_page(struct txm_group *g, const struct tsm_query *q, struct buf 
 	}
 	CHECK_OK(dec_end(&page.items));
 	got.pages++;
+	got.items += page.count;
 	got.visited += page.visited;
 	got.sum += page.sum;
 	got.keys += page.keys;
@@ -160,6 +161,45 @@ static void old_blocks_are_looked_up_only_after_a_restart(void)
 	CHECK_OK(query(S, q, NULL));
 	CHECK_TRUE(got.pages > 1);
 	CHECK_STR_EQ(got.text, "born=new ");
+}
+
+static void a_row_of_new_blocks_needs_few_lookups(void)
+{
+	txm_pin(1, false);
+	put_many(1, FS_KIND_BLOCK, 100);
+	txm_pin(2, false);
+	CHECK_OK(query(S, (struct tsm_query){TSM_QUERY_CHANGED_KEYS, 1, 2, .effort = 25000}, NULL));
+	CHECK_U64_EQ(got.items, 100);
+	CHECK_U64_EQ(got.pages, 1);
+}
+
+static void a_row_of_new_blocks_omits_old_deleted_and_later_ones(void)
+{
+	put(1, FS_KIND_BLOCK, "70", "old");
+	txm_pin(1, false);
+	put_many(1, FS_KIND_BLOCK, 10);
+	txm_pin(2, false);
+	put(1, FS_KIND_BLOCK, "5", NULL);
+	txm_pin(3, false);
+	put(1, FS_KIND_BLOCK, "80", "later");
+	CHECK_STR_EQ(changes(S, 2, 1), "0- 1- 2- 3- 4- 5- 6- 7- 8- 9- ");
+	CHECK_STR_EQ(changes(S, 3, 1), "0- 1- 2- 3- 4- 6- 7- 8- 9- ");
+}
+
+static void a_page_that_names_much_data_is_not_withheld(void)
+{
+	static char value[4096];
+	char name[200];
+
+	memset(value, 'x', sizeof(value) - 1);
+	for (unsigned i = 0; i < 300; i++) {
+		snprintf(name, sizeof(name), "%0150u", i);
+		put(1, FS_KIND_BLOCK, name, value);
+	}
+	txm_pin(1, false);
+	CHECK_OK(query(S, (struct tsm_query){TSM_QUERY_FEW_CHANGES, .want = 1}, NULL));
+	CHECK_U64_EQ(got.items, 300);
+	CHECK_U64_EQ(got.pages, 2);
 }
 
 static void pins_from_before_the_upgrade_need_no_marks(void)
@@ -495,6 +535,9 @@ static const struct check_test tests[] = {
 	TEST(a_place_that_changed_only_before_and_after_is_not_read),
 	TEST(a_full_mark_loses_no_period),
 	TEST(old_blocks_are_looked_up_only_after_a_restart),
+	TEST(a_row_of_new_blocks_needs_few_lookups),
+	TEST(a_row_of_new_blocks_omits_old_deleted_and_later_ones),
+	TEST(a_page_that_names_much_data_is_not_withheld),
 	TEST(pins_from_before_the_upgrade_need_no_marks),
 	TEST(the_live_state_waits_for_a_prepared_writer),
 	TEST(a_page_leaves_out_skipped_kinds_and_long_values),

@@ -133,11 +133,12 @@ static int make_plan(struct plan *p, const char *path, const char *options)
 	return CLI_OK;
 }
 
+/* Other keys get only the advice: a drop-in may set their variables, and no restart changes that. */
 static bool needs_restart(const struct plan *p)
 {
 	for (unsigned i = 0; i < KEYS; i++)
 		if (service_needs_restart(p->unit, p->name, keys[i]))
-			return true;
+			return strcmp(keys[i], "OPTIONS") == 0;
 	return false;
 }
 

@@ -125,7 +125,7 @@ static int open_archive(const struct backup_dir *d, const char *path, struct bac
 	return 0;
 }
 
-/* Checks all but the data. ERR_IDENTITY wins over damage. Close @o after errors, too. */
+/* Checks all but the data. Other errors win over damage. Close @o after errors, too. */
 static int open_chain(const struct backup_dir *d, const struct backup_chain *c,
 		      struct backup_opened *o, struct msg *m)
 {
@@ -133,7 +133,7 @@ static int open_chain(const struct backup_dir *d, const struct backup_chain *c,
 
 	if (backup_chain_is_marked(c))
 		err = msg_set(m, ERR_CORRUPT, "%s has failed a check", c->path);
-	for (uint32_t i = 0; i < c->count && err != ERR_IDENTITY && !ends_run(err); i++) {
+	for (uint32_t i = 0; i < c->count && (!err || err == ERR_CORRUPT); i++) {
 		int found = c->archives[i] ? open_archive(d, c->archives[i], o, m) : 0;
 
 		err = found ? found : err;
@@ -226,6 +226,11 @@ static int judge_chain(struct backup_dir *d, const struct backup_chain *c, struc
 	*expired = k->backups >= d->keep && (k->has_complete || !complete) && !ends_run(err) &&
 		   err != ERR_IDENTITY && !c->has_twins && lstat(c->path, &st) == 0 &&
 		   S_ISDIR(st.st_mode);
+	if (*expired && err && err != ERR_CORRUPT) { /* nobody knows what it holds */
+		msg_add(m, "; its chain stays: remove it yourself if you do not need it");
+		d->warn(d, m->text);
+		*expired = false;
+	}
 	if (!err) {
 		k->backups += c->count;
 		k->has_complete |= complete;

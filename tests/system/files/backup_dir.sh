@@ -136,6 +136,16 @@ test_omissions_keep_the_last_complete_backup() {
 	has 3/0 3/1
 }
 
+test_an_unreadable_chain_stays() {
+	begin
+	nights 2
+	ASAN_OPTIONS=detect_leaks=0 refuses 0 'Input/output error; its chain stays' \
+		strace -o trace -P d/*/*1/000-* -e inject=openat:error=EIO "$PAXFS" backup --dir d --keep 1
+	has 1/0 1/1 2/0
+	nights 1 --keep 1
+	has 2/0 2/1
+}
+
 test_foreign_files_stay() {
 	local store
 	begin
@@ -277,15 +287,16 @@ test_the_role_mirror_is_enough() {
 	has 2/0 2/1
 }
 
-test_forget_drops_a_pin_only_with_its_store() {
+test_forget_keeps_the_pin_of_a_silent_store() {
 	local port
 	begin
 	port=${PAXFS_ENDPOINTS##*:}
 	"$PAXFS" access close --yes
 	"$PAXFS" ls -e "localhost:$port,127.0.0.2:$port,127.0.0.3:$port"
-	refuses 0 '^changed' "$PAXFS" access forget -e "127.0.0.2:$port"
 	site_down a
-	refuses 0 "none of its other addresses: .*127.0.0.3" "$PAXFS" access forget -e "$PAXFS_ENDPOINTS"
+	refuses 0 'forget --lost -e .*127.0.0.3' "$PAXFS" access forget -e "127.0.0.2:$port"
+	grep -F "$PAXFS_ENDPOINTS" "$PAXFS_KEY_DIR"/*.pin
+	refuses 0 '^removed' "$PAXFS" access forget --lost -e "$PAXFS_ENDPOINTS"
 	[ -z "$(find "$PAXFS_KEY_DIR" -name '*.pin')" ]
 }
 

@@ -8,7 +8,6 @@
 #include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "tools/ask/interrupt.h"
 #include "tools/commands/access/cmd_access.h"
 
 int access_key(struct access_args *a)
@@ -150,39 +149,6 @@ int access_use(struct access_args *a)
 
 /* ---- forget ---- */
 
-static int look_for_cluster(struct cli_session *s, void *ctx)
-{
-	struct reach_way way = {s->loop, s->transport, s->endpoints, NULL, s->options->timeout_ns};
-	struct kv_layout layout;
-	int err = reach_layout(&way, &layout, NULL);
-	bool *gone = ctx;
-
-	if (!err)
-		kv_layout_release(&layout);
-	*gone = err == ERR_UNREACHABLE || err == ERR_UNTRUSTED || err == ERR_NOT_READY;
-	return CLI_OK;
-}
-
-/* A pin also has former addresses and names, which nobody remembers after the loss of a store. They
- * would keep its pin beside the new store's, and commands could choose neither. */
-static bool is_gone(const struct access_args *a, const struct pin *p)
-{
-	struct cli_client_options o = {.timeout_ns = a->options.timeout_ns, .key_file = ""};
-	char *rest;
-	bool gone;
-
-	if (!p->addresses[0] || !net_public_is_set(&p->of.key))
-		return false;
-	o.endpoints = rest = cli_resolve_list(p->addresses, &(struct msg){""});
-	gone = !rest;
-	if (rest)
-		(void)cli_run(&o, CLI_NO_CLIENT, look_for_cluster, &gone);
-	if (gone)
-		access_say(a, "the cluster answers at none of its other addresses: %s\n", p->addresses);
-	mem_free(rest);
-	return gone;
-}
-
 static int forget(struct access_args *a, const struct net_public *cluster, const char *addresses,
 		  struct msg *m)
 {
@@ -197,13 +163,15 @@ static int forget(struct access_args *a, const struct net_public *cluster, const
 			p->addresses[0] = '\0';
 		else if (!pin_strip(p, addresses))
 			continue;
-		if (is_gone(a, p))
+		if (a->lost) /* only the user knows: a silent store may come back */
 			p->addresses[0] = '\0';
-		err = interrupt_came() ? msg_set(m, ERR_INTERRUPTED, "%s", err_text(ERR_INTERRUPTED))
-				       : pin_save(p, k->dir, m);
+		err = pin_save(p, k->dir, m);
 		if (!err)
 			access_say(a, "%s %s/%s\n", p->addresses[0] ? "changed" : "removed", k->dir,
 				   p->name);
+		if (!err && p->addresses[0] && !a->options.json)
+			fprintf(stderr, "the pin keeps other addresses; if its store is lost, run "
+					"`paxfs access forget --lost -e %s`\n", p->addresses);
 		json_array_append_new(files, json_string(p->name));
 	}
 	if (!err && json_array_size(files) == 0)

@@ -20,7 +20,7 @@ static const char help[] =
 	"       paxfs access rotate [--without IDS] [--revoke NAMES] [OPTIONS]\n"
 	"       paxfs access rotate --finish [--without IDS] [--yes]\n"
 	"       paxfs access key\n"
-	"       paxfs access forget CLUSTER-KEY | --endpoints A,B,C\n\n"
+	"       paxfs access forget CLUSTER-KEY | [--lost] --endpoints A,B,C\n\n"
 	"Decides who may use a store.\n\n"
 	"  ls      lists the credentials: names, roles and keys.\n"
 	"  grant   makes a credential, and prints a token that one key can redeem.\n"
@@ -203,6 +203,8 @@ int cmd_access(int argc, char **argv)
 		 .text = &a.revoke, .once = true, .verbs = "rotate"},
 		{"--finish", "with `rotate`: drop the old key; old pins then fail",
 		 .set = &a.finish, .verbs = "rotate"},
+		{"--lost", "with `forget`: drop the store's other addresses, too", .set = &a.lost,
+		 .verbs = "forget"},
 		{"--expect KEYS", "fail unless each node has one of these keys",
 		 .text = &a.expect, .once = true, .verbs = "close rotate"},
 		{"-y, --yes", "do not ask; revoke even the last admin", .set = &a.agreed,

@@ -16,7 +16,7 @@ struct access_args {
 	char members[KV_ENDPOINTS_SIZE]; /* with it, `use` may leave the nodes' addresses here */
 	char token_endpoints[KV_ENDPOINTS_SIZE];
 	bool agreed, has_key, has_ids; /* --yes; --key or --keys; --uid, --gid or --groups */
-	bool force, finish;
+	bool force, finish, lost;
 	uint64_t lifetime_s; /* --expires; or 0 */
 
 	/* while it runs */

@@ -34,7 +34,7 @@ test_each_alert_fires_and_rests() {
 }
 
 test_each_alert_links_to_the_manual() { # tests/lint/links.sh follows the links
-	[ "$(grep -c 'See docs/.*#' "$ALERTS")" = "$(grep -c -- '- alert:' "$ALERTS")" ]
+	[ "$(grep 'See docs/.*\.md' "$ALERTS" | grep -vc 'troubleshooting.md$')" = "$(grep -c -- '- alert:' "$ALERTS")" ]
 }
 
 test_start() {

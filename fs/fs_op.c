@@ -8,6 +8,7 @@
 #define BACKOFF_BASE  (100 * NS_PER_US)
 #define BACKOFF_MAX   (20 * NS_PER_MS)
 #define BACKOFF_STEPS 8u
+#define BACKOFF_SKIPS 16u /* conflicts before some waits are left out */
 
 int fs__wait_until(struct fiber_cond *c, uint64_t deadline_ns)
 {
@@ -144,6 +145,14 @@ bool fs__err_of_state(int err)
 	}
 }
 
+/* A try after a wait relies on a record from before it, so it always loses to a steady writer. But
+ * it brings a fresh record. */
+static bool skips_wait(const struct fs_op *op)
+{
+	return op->conflicts > BACKOFF_SKIPS && op->r.status == ERR_CONDITION && !op->fs->no_turns &&
+	       env_random(op->fs->b.env) % 2 == 0;
+}
+
 int fs__op_conflict(struct fs_op *op)
 {
 	struct env *env = op->fs->b.env;
@@ -157,7 +166,7 @@ int fs__op_conflict(struct fs_op *op)
 		return ERR_INTERRUPTED;
 	if (++op->conflicts > FS_CONFLICTS_MAX)
 		return ERR_BUSY;
-	if (op->conflicts <= BACKOFF_FREE)
+	if (op->conflicts <= BACKOFF_FREE || skips_wait(op))
 		return 0;
 	step = op->conflicts - BACKOFF_FREE - 1;
 	top = BACKOFF_BASE << (step < BACKOFF_STEPS ? step : BACKOFF_STEPS);

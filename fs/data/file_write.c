@@ -5,6 +5,7 @@
 #include "fs/names/spread.h"
 #include "fs/pending/pending.h"
 #include "fs/quota.h"
+#include "fs/rights/rights.h"
 
 #define GAP_TRIES_MAX 3u /* to learn the exact end, before a file is marked that may have no gap */
 
@@ -100,7 +101,7 @@ bool fs__add_setid_kill(struct fs_op *op, fs_ino ino, const struct fs_inode *rec
 {
 	if (!w)
 		return false;
-	fs__if_inode_u64(op, ino, FS_F_PERM_VERSION, rec->perm_version);
+	fs__if_permissions(op, ino, rec);
 	*perm = rec->perm & (uint16_t)~S_ISUID;
 	if (*perm & S_ISGID && (*perm & S_IXGRP || !is_member(w, rec)))
 		*perm &= (uint16_t)~S_ISGID;

@@ -320,6 +320,9 @@ int fs__pending_setattr(struct fs *fs, fs_ino ino, unsigned set, const struct fs
 		return before_setattr(fs, ino, set, in);
 	if (!fs__writer_may_set(w, set, in, a.uid, a.mode))
 		return ERR_PERM;
+	/* The kernel's removal of set-id bits: later, this mode could undo the owner's chmod. */
+	if (set & FS_SET_MODE && w && w->acts_as_owner && w->uid != a.uid)
+		return before_setattr(fs, ino, set, in);
 	b = filling(n) ? filling(n) : fs__batch_new(fs, n, epoch);
 	add_setattr(fs, b, set, in, w);
 	fs__author_note(fs, &b->author);

@@ -5,6 +5,7 @@
 #include "fs/handover/handover_internal.h"
 #include "fs/pending/pending.h"
 #include "fs/quota.h"
+#include "fs/rights/rights.h"
 #include "kv/ahead.h"
 
 #define NO_FIBER_NS (10 * NS_PER_MS) /* without memory for a fiber: the next try */
@@ -113,7 +114,7 @@ static int build(struct flush *x)
 	c->known = b->node->seen;
 	c->set = b->set | (b->set & FS_SET_OWNERS ? FS_KILL_SUID : 0);
 	if (b->set & FS_SET_PERMISSIONS)
-		fs__if_inode_u64(&x->op, c->ino, FS_F_PERM_VERSION, c->known.perm_version);
+		fs__if_permissions(&x->op, c->ino, &c->known);
 	if (b->needs_owner && c->known.uid != b->owner)
 		return ERR_PERM;
 	if (b->extent_count > 0)
@@ -162,9 +163,11 @@ static int send_batch(struct fs *fs, struct fs_batch *b)
 	x.op.epoch = b->epoch;
 	x.op.guard = b->node->ino;
 	x.op.author = &b->author;
-	do
+	do {
+		/* The calls have returned, so no number of conflicts may drop their changes. */
+		x.op.conflicts -= x.op.conflicts == FS_CONFLICTS_MAX;
 		err = fs->pending.given_up ? ERR_CANCELED : try_flush(&x);
-	while (fs__op_again(&x.op, &err));
+	} while (fs__op_again(&x.op, &err));
 	fs__op_end(&x.op);
 	buf_release(&x.change.acl);
 	return err;

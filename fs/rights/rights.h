@@ -63,6 +63,8 @@ bool fs__writer_may_set(const struct fs_writer *w, unsigned set, const struct fs
  * ERR_ABORTED: @rec was outdated, and is fresh now. */
 int fs__if_writer_may_set(struct fs_op *op, const struct fs_writer *w, unsigned set,
 			  const struct fs_attr *in, fs_ino ino, struct fs_inode *rec);
+/* One condition: the file has the permissions of @rec. The caller must also hold FS_F_XATTRS. */
+void fs__if_permissions(struct fs_op *op, fs_ino ino, const struct fs_inode *rec);
 
 /* ---- calls of fs.h, for an actor ---- */
 

@@ -190,3 +190,21 @@ int fs__if_writer_may_set(struct fs_op *op, const struct fs_writer *w, unsigned 
 		fs__if_inode_u64(op, ino, FS_F_PERM, rec->perm);
 	return 0;
 }
+
+/* Each chmod raises the version, even to the same mode, so a retry compares the values. Only the
+ * version covers an ACL. */
+void fs__if_permissions(struct fs_op *op, fs_ino ino, const struct fs_inode *rec)
+{
+	struct txn_field values = FS_F_PERM;
+	uint8_t bytes[FS_INODE_SIZE];
+	struct fs_key k;
+
+	if (op->conflicts == 0 || rec->xattrs & FS_HAS_ACCESS_ACL) {
+		fs__if_inode_u64(op, ino, FS_F_PERM_VERSION, rec->perm_version);
+		return;
+	}
+	values.width = (uint16_t)(FS_F_GID.offset + FS_F_GID.width - values.offset);
+	fs__inode_encode(bytes, rec);
+	fs__key_inode(&k, ino);
+	txn_if_field(&op->m, fs__key_slice(&k), values, slice_of(bytes + values.offset, values.width));
+}

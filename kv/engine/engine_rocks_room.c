@@ -38,17 +38,18 @@ bool rocks__holds_user_data(unsigned family)
 	       rocks__has_blobs(family);
 }
 
+/* STATE does so by the index of the history. */
 static bool grows_with_the_store(unsigned family)
 {
 	return family == ROCKS_TABLE(TABLE_DATA) || family == ROCKS_TABLE(TABLE_BLOCK) ||
-	       family == ROCKS_TABLE(TABLE_HISTORY);
+	       family == ROCKS_TABLE(TABLE_HISTORY) || family == ROCKS_TABLE(TABLE_STATE);
 }
 
 void rocks__options_room(rocksdb_options_t *o, unsigned family)
 {
-	if (grows_with_the_store(family))
-		return;
 	if (rocks__holds_user_data(family)) {
+		if (grows_with_the_store(family))
+			return;
 		rocksdb_options_add_compact_on_deletion_collector_factory(o, AMONG,
 									  ROCKS_TOMBSTONES_MIN);
 		return;
@@ -65,14 +66,15 @@ struct keeper {
 	enum rocks_merge due[ROCKS_FAMILIES];
 };
 
-/* If it fails, the next look tries again. */
+/* If it fails, the next look tries again. STATE takes only the first option, so it never stalls. */
 static void merge_tables(struct rocks *r, const struct keeper *k)
 {
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
-		bool all = k->room.is_short || k->due[i] == ROCKS_MERGE_NEW;
+		bool user_data = rocks__holds_user_data(i);
+		bool all = (user_data && k->room.is_short) || k->due[i] == ROCKS_MERGE_NEW;
 
-		if (!rocks__holds_user_data(i) || r->room.merges_all[i] == all ||
-		    !rocks__set_options(r, i, MERGE_OPTIONS, merge_names,
+		if (r->room.merges_all[i] == all ||
+		    !rocks__set_options(r, i, user_data ? MERGE_OPTIONS : 1, merge_names,
 					all ? merge_short : merge_usual))
 			continue;
 		r->room.merges_all[i] = all;
@@ -104,7 +106,8 @@ static bool merges(struct rocks *r)
 	unsigned waiting = atomic_load(&r->reserve.compactions_waiting);
 
 	for (unsigned i = 0; i < ROCKS_FAMILIES && !waiting && !r->no_compaction; i++)
-		if (rocks__holds_user_data(i) && rocks__property(r, i, "rocksdb.compaction-pending"))
+		if ((rocks__holds_user_data(i) || grows_with_the_store(i)) &&
+		    rocks__property(r, i, "rocksdb.compaction-pending"))
 			return true;
 	return rocks__property(r, ROCKS_META, "rocksdb.num-running-compactions") > waiting;
 }

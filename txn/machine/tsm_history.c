@@ -579,6 +579,7 @@ static bool sweep_index_entry(void *ctx, struct slice entry, struct slice value)
 	struct sweep *s = ctx;
 	struct pins *p = &s->t->pins;
 	struct slice kept;
+	struct kept k;
 	int err;
 
 	(void)value;
@@ -589,8 +590,10 @@ static bool sweep_index_entry(void *ctx, struct slice entry, struct slice value)
 	kept = kept_key(&p->key, slice_of(entry.p + INDEX_HEAD, entry.len - INDEX_HEAD),
 			entry.p[INDEX_HEAD - 1] ? HIDDEN : be64_get(entry.p + 1));
 	err = store_get(s->t, TXN_TABLE_HISTORY, kept, &p->record);
-	if (err == ERR_NOT_FOUND)
-		return true;
+	if (!err)
+		err = kept_decode(kept, buf_slice(&p->record), &k);
+	if (err == ERR_NOT_FOUND || (!err && k.until != be64_get(entry.p + 1)))
+		return true; /* only its own entry names a record, so that none is freed twice */
 	s->err = err;
 	return !err && note_if_garbage(s, kept, buf_slice(&p->record));
 }

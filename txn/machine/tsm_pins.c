@@ -337,17 +337,49 @@ static int on_release(struct tsm *t, const struct tsm_pin_command *c)
 
 /* ---- dropping ---- */
 
-/* A sweep that is under way goes on, so that frequent drops cannot keep it from the end. */
+static uint64_t gap_between(struct period a, struct period b)
+{
+	uint64_t after = u64_max(a.after, b.after), upto = u64_min(a.upto, b.upto);
+
+	return after > upto ? after - upto : 0;
+}
+
+static struct period span_of(struct period a, struct period b)
+{
+	return (struct period){u64_min(a.after, b.after), u64_max(a.upto, b.upto)};
+}
+
+/* A sweep that is under way goes on, so that frequent drops cannot keep it from the end. Until
+ * then, the two passes leave out the widest gap: a pass by the index reads all of its span. */
+static uint32_t choose_pass(struct tsm *t, struct period p)
+{
+	struct period *due = t->marks.sweep;
+	uint64_t first = gap_between(p, due[0]), second = gap_between(p, due[1]);
+
+	if (t->pins.cursor.len > 0)
+		return 1;
+	if (t->pins.sweeps == 0 || t->marks.since == 0 || span_of(p, due[0]).after < t->marks.since)
+		return 0;
+	if (t->pins.sweeps == 1)
+		return first > 0;
+	if (gap_between(due[0], due[1]) >= u64_min(first, second))
+		return second < first;
+	due[0] = span_of(due[0], due[1]);
+	due[1] = p;
+	return 1;
+}
+
 static void sweep_period(struct tsm *t, struct period p)
 {
-	uint32_t pass = t->pins.cursor.len > 0;
+	uint32_t pass = choose_pass(t, p);
 	struct period *due = &t->marks.sweep[pass];
 
 	if (t->pins.sweeps > pass)
-		p = (struct period){u64_min(p.after, due->after), u64_max(p.upto, due->upto)};
+		p = span_of(p, *due);
+	else
+		t->pins.sweeps = pass + 1;
 	*due = p;
 	txn__marks_save(t);
-	t->pins.sweeps = pass + 1;
 	t->pins.dirty = true;
 	txn__arm(t, &t->pins.sweep_due_ns, 0);
 }

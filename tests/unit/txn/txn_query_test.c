@@ -371,6 +371,67 @@ static void a_sweep_skips_older_and_newer_history(void)
 	CHECK_INT_EQ(old_values(S), 600);
 }
 
+static uint64_t entries_to_sweep_three(uint64_t base, const uint64_t ids[3])
+{
+	uint64_t slot;
+
+	txm_settle(S);
+	for (unsigned i = 0; i < 3; i++)
+		CHECK_OK(txm_pin_command(S, TSM_PIN_DROP, base + ids[i], 0));
+	slot = S->h.slot;
+	txm_settle(S);
+	return S->h.slot - slot;
+}
+
+/* Each pin keeps one value, and each third of six 1,200 more. */
+static void drops_that_come_together_skip_the_history_between_them(void)
+{
+	static const uint64_t orders[][3] = {{2, 4, 6}, {6, 2, 4}, {4, 6, 2}};
+
+	put(1, 'T', "a", "first");
+	put_many(1, 'T', 1200);
+	for (uint64_t turn = 0; turn < 3; turn++) {
+		for (uint64_t pin = 1; pin <= 6; pin++) {
+			txm_pin(turn * 6 + pin, false);
+			if (pin == 3)
+				put_many(1, 'T', 1200);
+			put(1, 'T', "a", "next");
+		}
+		CHECK_U64_EQ(entries_to_sweep_three(turn * 6, orders[turn]), 2);
+		CHECK_INT_EQ(old_values(S), (turn + 1) * 1203);
+	}
+}
+
+static bool find_hidden_entry(void *out, struct slice entry, struct slice value)
+{
+	(void)value;
+	if (entry.p[9])
+		CHECK_OK(buf_set(out, entry));
+	return true;
+}
+
+static void a_stray_entry_frees_no_record_twice(void)
+{
+	struct buf entry = BUF_INIT;
+
+	keep_three_among_1200();
+	for (unsigned i = 0; i < 2; i++) {
+		struct txn_store *store = S->h.tsm[i]->cfg.store;
+
+		CHECK_OK(store->scan(store, TXN_TABLE_STATE, slice_str("x"), slice_str("y"),
+				     find_hidden_entry, &entry));
+		CHECK_TRUE(entry.len > 0);
+		be64_put(entry.data + 1, be64_get(entry.data + 1) + 1);
+		txn_mem_begin(S->h.mem[i]);
+		store->put(store, TXN_TABLE_STATE, buf_slice(&entry), slice_str(""));
+		txn_mem_commit(S->h.mem[i]);
+	}
+	buf_release(&entry);
+	CHECK_U64_EQ(entries_to_sweep(S, 2), 1);
+	CHECK_U64_EQ(S->h.tsm[0]->pins.hidden, 0);
+	CHECK_INT_EQ(old_values(S), 1200);
+}
+
 static void the_index_follows_a_move(void)
 {
 	keep_three_among_1200();
@@ -546,6 +607,8 @@ static const struct check_test tests[] = {
 	TEST(a_digest_depends_on_keys_values_and_salt_alone),
 	TEST(a_digest_goes_on_behind_many_newer_keys),
 	TEST(a_sweep_skips_older_and_newer_history),
+	TEST(drops_that_come_together_skip_the_history_between_them),
+	TEST(a_stray_entry_frees_no_record_twice),
 	TEST(the_index_follows_a_move),
 	TEST(a_pin_from_before_the_index_is_swept),
 	TEST(a_value_that_the_index_lacks_goes_with_the_oldest_pin),

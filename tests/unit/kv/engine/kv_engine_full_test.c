@@ -298,10 +298,13 @@ static void compactions_that_wait_hold_up_no_flush_and_no_close(void)
 {
 	uint32_t sum;
 
+	change(TABLE_STATE, 0, 100, 1, 0); /* the keeper changes this family's options, and back */
+	flush_and_settle();
 	block_compactions(3);
 	UNTIL(!space().freeing);
 	for (unsigned i = 0; i < 40; i++) { /* RocksDB would stop writes at 36 new tables */
 		change(TABLE_DATA, i, 1, 1, 100);
+		change(TABLE_STATE, i, 1, 1, 100);
 		CHECK_OK(engine_flush(e));
 	}
 	sum = ef_checksum(g);
@@ -336,6 +339,20 @@ static void pieces_of_large_commits_leave_nothing(void)
 		change(tables[i], 0, 20, 1, 0);
 		UNTIL(!space().freeing);
 		CHECK_TRUE(used() < (int64_t)MIB);
+	}
+}
+
+/* The second turn finds a table on the last level. */
+static void the_index_of_the_history_leaves_a_full_disk(void)
+{
+	for (unsigned turn = 0; turn < 2; turn++) {
+		change(TABLE_STATE, 0, 2001, 1, 3 * KIB);
+		flush_and_settle();
+		fill();
+		change(TABLE_STATE, 0, 2000, 1, 0);
+		flush_and_settle();
+		UNTIL(space().free > 4 * MIB);
+		unfill();
 	}
 }
 
@@ -524,6 +541,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, compactions_that_wait_hold_up_no_flush_and_no_close),
 	CHECK_TEST_WITH(setup, teardown, freeing_lasts_from_the_delete_until_the_space_is_back),
 	CHECK_TEST_WITH(setup, teardown, pieces_of_large_commits_leave_nothing),
+	CHECK_TEST_WITH(setup, teardown, the_index_of_the_history_leaves_a_full_disk),
 	CHECK_TEST_WITH(setup, teardown, half_dead_files_are_emptied_on_a_full_disk),
 	CHECK_TEST_WITH(setup, teardown, garbage_is_freed_once_the_space_is_promised),
 	CHECK_TEST_WITH(setup, teardown, a_full_disk_refuses_a_state_and_drops_one),

@@ -349,6 +349,39 @@ test_kills_at_any_request() {
 	[ "$nth" -gt 50 ]
 }
 
+# The fourth write asks for the record. The command stops at the fifth, and goes on after RIVAL.
+overtaken() { # overtaken RIVAL SITE ARGUMENT...
+	local real=$PAXFS command
+	: >"$T/writes"
+	PAXFS=strace at "$2" -f -o "$T/writes" -e trace=write -e inject=write:signal=STOP:when=5 \
+		"$real" mirror "${@:3}" --timeout 5m &
+	command=$!
+	until_true 120 grep 'stopped by' "$T/writes"
+	"$1" || command=
+	kill -CONT "$(awk '{ print $1; exit }' "$T/writes")"
+	wait "$command"
+}
+demote_a_anew() { force a && demote a; }
+end_the_fail_back() { step_back && until_true 60 at b snapshot rm "$common"; } # meta's leader gives it up
+test_a_command_is_overtaken() {
+	local common
+	new_sites
+	demote a
+	overtaken demote_a_anew a promote --force --yes
+	mirror_is a '.state == "source"'
+	demote a
+	at b mirror promote
+	common=$(at b snapshot ls -o json | jq -r '.snapshots[-1].name')
+	overtaken end_the_fail_back b demote --force
+	mirror_is b '.state == "demoted"'
+
+	new_sites
+	demote a
+	at b mirror promote
+	overtaken demote_a_anew a follow --once --from "$(endpoints_of b)"
+	at a mirror verify
+}
+
 # `local up` waits in vain while the store is halted, but leaves the nodes running.
 start_nodes() { # start_nodes SITE
 	local pid id

@@ -56,6 +56,18 @@ int mirror_open(struct cli_session *s, struct mirror *mi)
 	return err ? cli_failure(s, err, &m) : CLI_OK;
 }
 
+/* Meta's leader also changes the record, and so may the last request of a killed command. */
+bool mirror_starts_over(struct mirror *mi, int *err, uint32_t *tries, struct msg *m)
+{
+	const uint32_t tries_max = 5;
+
+	if (*err != ERR_CONDITION || ++*tries >= tries_max)
+		return false;
+	mirror_close(mi);
+	*err = mirror_connect(mi, m);
+	return *err == 0;
+}
+
 static int start(struct mirror_args *a, const struct cli_line *l, const struct subcommand *sub)
 {
 	int rc = cli_check_verb(l, sub->name, sub->name);

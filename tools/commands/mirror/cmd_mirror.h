@@ -28,6 +28,9 @@ int mirror_turn_around(struct mirror *mi, struct msg *m);
 
 /* Fills in and connects @mi, after CLI_NO_CLIENT. The caller closes it, also after a failure. */
 int mirror_open(struct cli_session *s, struct mirror *mi);
+/* After ERR_CONDITION in *@err, reads the record again. true: the command must decide anew.
+ * Else *@err stays, or tells why the read has failed. *@tries begins at 0. */
+bool mirror_starts_over(struct mirror *mi, int *err, uint32_t *tries, struct msg *m);
 
 /* The service that follows for the standby @store on this machine. */
 int mirror_service_check(const uint8_t store[KV_CLUSTER_ID_SIZE]);

@@ -108,7 +108,7 @@ static int check_standby(const struct follower *f, struct msg *m)
 static int configure(struct follower *f, struct msg *m)
 {
 	struct mirror *mi = &f->mirror;
-	int err = choose_source(f, m);
+	int err = check_standby(f, m);
 
 	if (!err)
 		err = open_link(f, m);
@@ -273,6 +273,10 @@ static int run(struct follower *f)
 	if (!err && installs && mirror_service_check(store) != CLI_OK)
 		return cli_error(CLI_FAILED, "--foreground and --once need no service");
 	if (!err)
+		err = choose_source(f, &m);
+	if (!err)
+		err = configure(f, &m);
+	for (uint32_t tries = 0; mirror_starts_over(&f->mirror, &err, &tries, &m);)
 		err = configure(f, &m);
 	if (err)
 		return cli_failure(f->session, err, &m);

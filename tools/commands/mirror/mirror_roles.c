@@ -18,11 +18,24 @@
 #define MOUNT_LOOK_NS (100 * NS_PER_MS)
 #define MOUNTS_NAMED  3u
 
+#define START_OVER (-1) /* in place of an exit code */
+
 struct change {
 	struct cli_session *session;
 	const struct mirror_args *args;
 	struct mirror mirror;
+	enum kv_site_state found; /* when this try began */
+	uint32_t tries;
 };
+
+static int fail(struct change *c, int err, struct msg *m)
+{
+	if ((err == ERR_PERM || err == ERR_INVAL) && c->mirror.site.state != c->found)
+		err = ERR_CONDITION;
+	if (mirror_starts_over(&c->mirror, &err, &c->tries, m))
+		return START_OVER;
+	return cli_failure(c->session, err, m);
+}
 
 static int run_as_admin(struct cli_session *s, void *args, int (*run)(struct change *c))
 {
@@ -30,7 +43,11 @@ static int run_as_admin(struct cli_session *s, void *args, int (*run)(struct cha
 	int rc = mirror_open(s, &c.mirror);
 
 	if (rc == CLI_OK)
-		rc = s->role < KV_ROLE_ADMIN ? cli_lacks_role(s, "admin") : run(&c);
+		rc = s->role < KV_ROLE_ADMIN ? cli_lacks_role(s, "admin") : START_OVER;
+	while (rc == START_OVER) {
+		c.found = c.mirror.site.state;
+		rc = run(&c);
+	}
 	fiber_interrupt_clear();
 	mirror_close(&c.mirror);
 	return rc;
@@ -149,7 +166,7 @@ static int demote(struct change *c)
 	int err = kv_site_is_standby(&mi->site) ? 0 : prepare_demotion(c, &m);
 
 	if (err)
-		return cli_failure(c->session, err, &m);
+		return fail(c, err, &m);
 	m.text[0] = '\0';
 	err = mirror_demote(mi, &m);
 	if (err == ERR_WOULD_BLOCK)
@@ -160,7 +177,7 @@ static int demote(struct change *c)
 	    !kv_site_is_standby(&mi->site))
 		msg_add(&m, "; run the command again, or `paxfs mirror promote` to take writes again");
 	if (err)
-		return cli_failure(c->session, err, &m);
+		return fail(c, err, &m);
 	return print_state(c, "This store is demoted, and refuses writes.");
 }
 
@@ -261,7 +278,7 @@ static int get_ready(struct change *c)
 	if (c->args->force)
 		return s->state == KV_SITE_STANDBY || err ? confirm(c) : CLI_OK;
 	err = s->state == KV_SITE_STANDBY ? catch_up(c, &m) : 0;
-	return err ? cli_failure(c->session, err, &m) : CLI_OK;
+	return err ? fail(c, err, &m) : CLI_OK;
 }
 
 static int promote(struct change *c)
@@ -281,7 +298,7 @@ static int promote(struct change *c)
 	if (err == ERR_NOSPACE)
 		msg_add(&m, "; the store stays a standby: delete older steps, or add space");
 	if (err)
-		return cli_failure(c->session, err, &m);
+		return fail(c, err, &m);
 	if (had_own && mi->site.phase != MIRROR_OWN && mi->site.base.time_ns)
 		fputs("The fail-back had begun, so unsent changes of this store are only in the "
 		      "snapshot diverged-DATE.\n", stderr);

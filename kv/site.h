@@ -88,6 +88,8 @@ int kv_site_commit(struct kv_client *c, struct kv_site *s, const char *name, str
 /* Raises the inode counter of @standby to that of @source, and copies the records of volumes.
  * Call it before each commit. Quotas have no effect until the state is SOURCE. */
 int kv_site_copy_meta(struct kv_client *source, struct kv_client *standby, struct msg *m);
+/* Gets the answer of meta's leader to KV_REPORT. */
+int kv_site_leader_report(struct kv_client *c, struct buf *out, struct msg *m);
 
 /* Finds the latest step. With @keeps, it does not expire while this client's session lasts; that
  * needs the role mirror or admin. ERR_INVAL: the store is no standby; ERR_NOT_FOUND. */

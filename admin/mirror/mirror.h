@@ -27,6 +27,8 @@ struct mirror { /* the caller sets the first part, and zeroes the rest */
 	bool repairs;
 	bool went_back;	  /* the record has become older, and is not yet TORN */
 	uint64_t session; /* with which it last took over; outlasts mirror_close */
+	uint64_t boot;	  /* of meta's leader, when it last took over */
+	bool must_redo;	  /* mirror_vouch has found another process there */
 
 	struct mirror_outcome { /* of the last mirror_step */
 		char name[KV_SNAP_NAME_MAX + 1];
@@ -48,6 +50,12 @@ int mirror_take_over(struct mirror *mi, struct msg *m);
 int mirror_take_over_as_is(struct mirror *mi, struct msg *m);
 /* Ends the session. Call it after each error of a writer: one of its writes may be under way. */
 void mirror_close(struct mirror *mi);
+
+/* For the writer, before a change of the record that relies on its writes. If the store loses one of
+ * them, either this call or that change fails with ERR_CONDITION. */
+int mirror_vouch(struct mirror *mi, struct msg *m);
+/* Do the live keys of @c differ from its snapshot @id? ERR_STALE: that is gone. */
+int mirror_has_changed(struct kv_client *c, uint64_t id, bool *changed, struct msg *m);
 
 int mirror_abandon(struct mirror *mi, struct msg *m); /* for the writer: stores `site` as TORN */
 /* For the writer: makes the live keys those of `site.latest_id`, and the phase IDLE. It needs no

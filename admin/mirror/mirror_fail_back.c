@@ -56,22 +56,6 @@ static int find_common(struct side *own, struct side *other, struct msg *m)
 	return err ? err : consider_step(own, other, m);
 }
 
-static int has_diverged(const struct side *own, bool *diverged, struct msg *m)
-{
-	struct kv_pager p;
-	int err = 0;
-
-	kv_pager_init(&p, own->client, (struct slice){0}, (struct slice){0});
-	p.skipped_kinds = KV_KINDS_OF_SITE;
-	*diverged = !own->common.id;
-	while (!err && !*diverged && !p.done) {
-		err = kv_changes_next(&p, KV_STATE_LIVE, own->common.id);
-		*diverged = p.count > 0;
-	}
-	kv_pager_release(&p);
-	return err ? msg_set(m, err, "%s", err_text(err)) : 0;
-}
-
 /* The name has the time of the demotion, so a repeated command finds its snapshot again. */
 static int keep_diverged(const struct side *own, struct kv_snap *out, struct msg *m)
 {
@@ -119,7 +103,7 @@ int mirror_fail_back(struct mirror *mi, struct mirror_return *out, struct msg *m
 	struct side own = {.client = mi->standby, .site = &mi->site};
 	struct side other = {.client = mi->source, .site = &theirs};
 	struct kv_snap kept = {.id = 0};
-	bool diverged;
+	bool diverged = true;
 	int err = kv_site_get(mi->source, &theirs, m);
 
 	CHECK(mi->site.state == KV_SITE_DEMOTED);
@@ -127,8 +111,8 @@ int mirror_fail_back(struct mirror *mi, struct mirror_return *out, struct msg *m
 	if (err)
 		return err;
 	err = kv_site_enforce(mi->standby, &mi->site, m); /* a rescue may have lost a seal */
-	if (!err)
-		err = has_diverged(&own, &diverged, m);
+	if (!err && own.common.id)
+		err = mirror_has_changed(own.client, own.common.id, &diverged, m);
 	if (!err && diverged)
 		err = keep_diverged(&own, &kept, m);
 	if (err)

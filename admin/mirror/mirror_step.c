@@ -7,6 +7,7 @@
 #include "base/err.h"
 
 #define ATTEMPTS 4u /* each may find that a snapshot is gone, or that a cluster number has changed */
+#define REDOS	 100u /* one for each new leader of the standby; a first copy can take days */
 
 static int at_source(struct msg *m, int err)
 {
@@ -202,8 +203,10 @@ static int save_cursor(void *ctx, struct slice cursor, struct msg *m)
 {
 	struct mirror *mi = ctx;
 	struct kv_site *s = &mi->site;
-	int err;
+	int err = mirror_vouch(mi, m);
 
+	if (err)
+		return err;
 	CHECK(cursor.len <= sizeof(s->cursor));
 	CHECK(slice_cmp(slice_of(s->cursor, s->cursor_len), cursor) <= 0);
 	memcpy(s->cursor, cursor.p, cursor.len);
@@ -317,6 +320,8 @@ static int run_phases(struct mirror *mi, struct msg *m)
 		err = mirror_find_step(mi->source, s->next, m);
 	if (!err && theirs.state != KV_SITE_SOURCE) /* it may have been promoted meanwhile */
 		err = read_source(mi, &theirs, m);
+	if (!err)
+		err = mirror_vouch(mi, m);
 	return err ? err : commit(mi, &theirs, m);
 }
 
@@ -345,13 +350,27 @@ static int attempt(struct mirror *mi, struct msg *m)
 	return err ? err : ERR_STALE;
 }
 
+/* A new session goes on from what the record says. */
+static int attempt_and_redo(struct mirror *mi, struct msg *m)
+{
+	for (uint32_t redos = 0;; redos++) {
+		int err;
+
+		mi->must_redo = false;
+		err = attempt(mi, m);
+		if (!mi->must_redo || redos == REDOS)
+			return err;
+		mirror_close(mi);
+	}
+}
+
 int mirror_step(struct mirror *mi, struct msg *m)
 {
 	int err = ERR_STALE;
 
 	mi->step = (struct mirror_outcome){0};
 	for (uint32_t i = 0; err == ERR_STALE && i < ATTEMPTS; i++)
-		err = attempt(mi, m);
+		err = attempt_and_redo(mi, m);
 	if (err)
 		return err;
 	CHECK(mi->site.phase == MIRROR_IDLE && mi->site.latest_id != 0);

@@ -98,7 +98,8 @@ static int prepare_files(struct mirror *mi, struct msg *m)
 	CHECK(mi->site.phase == MIRROR_IDLE);
 	fs_backend_kv(&backend, mi->standby, mi->config.env, mi->config.fibers);
 	err = fs_inherit_garbage(&backend);
-	return mirror_blame(m, err ? err : skip_inodes(mi->standby), "standby");
+	err = mirror_blame(m, err ? err : skip_inodes(mi->standby), "standby");
+	return err ? err : mirror_vouch(mi, m);
 }
 
 static int prepare_standby(struct mirror *mi, bool force, struct msg *m)

@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/fiber.h"
+#include "kv/roster/report.h"
 #include "kv/roster/rescue.h"
 #include "kv/session.h"
 
@@ -96,6 +97,36 @@ static int yield_to_successor(struct mirror *mi, struct msg *m)
 	return mirror_blame(m, err, "standby");
 }
 
+int mirror_has_changed(struct kv_client *c, uint64_t id, bool *changed, struct msg *m)
+{
+	struct kv_pager p;
+	int err = 0;
+
+	kv_pager_init(&p, c, (struct slice){0}, (struct slice){0});
+	p.skipped_kinds = KV_KINDS_OF_SITE;
+	*changed = false;
+	while (!err && !*changed && !p.done) {
+		err = kv_changes_next(&p, KV_STATE_LIVE, id);
+		*changed = p.count > 0;
+	}
+	kv_pager_release(&p);
+	return err ? msg_set(m, err, "%s", err_text(err)) : 0;
+}
+
+/* The last writer may have written to old disk images, and died before it saw their record. */
+static int notice_stray_keys(struct mirror *mi, struct msg *m)
+{
+	const struct kv_site *s = &mi->site;
+	bool changed;
+	int err;
+
+	if (s->state != KV_SITE_STANDBY || s->phase != MIRROR_IDLE || (!s->latest_id && s->base.time_ns))
+		return 0;
+	err = mirror_has_changed(mi->standby, s->latest_id, &changed, m);
+	mi->went_back |= changed;
+	return err == ERR_STALE ? 0 : mirror_blame(m, err, "standby");
+}
+
 static int become_writer(struct mirror *mi, struct msg *m)
 {
 	int err = yield_to_successor(mi, m);
@@ -105,6 +136,8 @@ static int become_writer(struct mirror *mi, struct msg *m)
 	err = kv_site_take_over(mi->standby, &mi->site, m);
 	if (kv_client_id(mi->standby))
 		mi->session = kv_client_id(mi->standby);
+	if (!err)
+		err = notice_stray_keys(mi, m);
 	mi->is_writer = !err;
 	return err;
 }
@@ -132,12 +165,29 @@ static int notice_rescue(struct mirror *mi, struct msg *m)
 	return err;
 }
 
+/* A node draws this number at each start. */
+static int read_boot(struct mirror *mi, uint64_t *boot, struct msg *m)
+{
+	struct buf reply = BUF_INIT;
+	struct kv_report r = {0};
+	int err = kv_site_leader_report(mi->standby, &reply, m);
+
+	if (!err)
+		err = mirror_blame(m, kv_report_decode(buf_slice(&reply), &r), "standby");
+	*boot = r.boot;
+	kv_report_release(&r);
+	buf_release(&reply);
+	return err;
+}
+
 static int take_record(struct mirror *mi, struct msg *m)
 {
 	int err = mi->is_writer ? 0 : become_writer(mi, m);
 
 	if (!err && mi->site.phase > MIRROR_OWN)
 		err = msg_set(m, ERR_UNSUPPORTED, "a newer version of paxfs has begun this step");
+	if (!err)
+		err = read_boot(mi, &mi->boot, m);
 	return err ? err : notice_rescue(mi, m);
 }
 
@@ -169,6 +219,22 @@ int mirror_take_over_as_is(struct mirror *mi, struct msg *m)
 	return err ? err : take_record(mi, m);
 }
 
+/* The put comes first: a disk image that has its version also has all earlier writes. */
+int mirror_vouch(struct mirror *mi, struct msg *m)
+{
+	uint64_t boot = 0;
+	int err;
+
+	CHECK(mi->is_writer);
+	err = kv_site_put(mi->standby, &mi->site, m);
+	if (!err)
+		err = read_boot(mi, &boot, m);
+	if (err || boot == mi->boot)
+		return err;
+	mi->must_redo = true;
+	return msg_set(m, ERR_CONDITION, "the standby keeps changing its leader; see `paxfs health`");
+}
+
 /* ---- undoing ---- */
 
 /* The deletions go first, because they free the space that a full standby needs for the rest. */
@@ -197,6 +263,8 @@ int mirror_undo(struct mirror *mi, struct msg *m)
 	err = mirror_abandon(mi, m);
 	if (!err)
 		err = restore_latest(mi, m);
+	if (!err)
+		err = mirror_vouch(mi, m);
 	if (err)
 		return msg_wrap(m, err, "cannot undo half a step");
 	mi->site.phase = MIRROR_IDLE;

@@ -6,6 +6,7 @@
 
 #define SEAL_WAIT_NS NS_PER_S
 #define SEAL_POLL_NS (20 * NS_PER_MS)
+#define NODE_WAIT_NS (2 * NS_PER_S) /* then another node may lead */
 
 /* ---- seals ---- */
 
@@ -139,6 +140,34 @@ int kv_site_take_over(struct kv_client *c, struct kv_site *out, struct msg *m)
 		err = name_writer(c, out, m);
 	while (err == ERR_CONDITION && kv__pause(c, &backoff, deadline_ns) == 0);
 	return err ? err : enforce_in_time(c, out, m);
+}
+
+static int ask_leader(struct kv_client *c, struct buf *out)
+{
+	const struct kv_layout_node *known = kv_layout_node(&c->layout, c->leader[0]);
+	struct kv_layout_node n; /* the layout may be replaced meanwhile */
+
+	if (!known)
+		return ERR_UNREACHABLE;
+	n = *known;
+	return kv_client_admin(c->cfg.transport, c->cfg.env, n.address, KV_REPORT, slice_str(""),
+			       NODE_WAIT_NS, out);
+}
+
+int kv_site_leader_report(struct kv_client *c, struct buf *out, struct msg *m)
+{
+	uint64_t deadline_ns = kv__deadline(c), backoff = BACKOFF_NS_MIN;
+	struct kv_site unused;
+	int err;
+
+	while ((err = ask_leader(c, out)) != 0 && err != ERR_INTERRUPTED) {
+		err = kv__pause(c, &backoff, deadline_ns);
+		if (!err)
+			err = kv_site_get(c, &unused, m); /* finds the leader */
+		if (err)
+			break;
+	}
+	return kv__site_explain(m, err);
 }
 
 /* ---- steps ---- */

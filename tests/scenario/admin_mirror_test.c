@@ -447,8 +447,84 @@ static void standby_goes_back(void)
 	first = change_source();
 	CHECK_TRUE(step_with(&mi, put_standby_back, WHILE_COPYING) != 0);
 	CHECK_TRUE(latest_is(&first));
+	CHECK_U64_EQ(record().phase, MIRROR_TORN);
 	(void)change_source();
 	(void)catch_up();
+}
+
+/* The program dies before it reads the record of the image. */
+static void stray_keys_outlive_their_writer(void)
+{
+	struct mirror mi = new_mirror();
+
+	for (uint8_t steps = 0; steps < 2; steps++) {
+		CHECK_OK(mirror_take_over(&mi, &why));
+		write_changes(mi.standby, &now, &(struct moment){{1}});
+		mirror_close(&mi);
+		(void)catch_up();
+	}
+}
+
+static struct {
+	uint32_t puts_left; /* of the record or the catalog, until the image returns */
+	bool has_image, is_over;
+} relapse;
+
+static bool mentions(const struct slice *parts, unsigned count, struct slice text)
+{
+	for (unsigned i = 0; i < count; i++)
+		if (parts[i].len > 0 && memmem(parts[i].p, parts[i].len, text.p, text.len))
+			return true;
+	return false;
+}
+
+/* Takes an image just before slot 1 gets the value 1. So the image has the newest record. */
+static int relapsing_call(struct kv_transport *t, const char *address, uint8_t type,
+			  const struct slice *parts, unsigned count, uint64_t deadline_ns,
+			  struct buf *reply)
+{
+	bool is_watched = type == KV_EXEC && !relapse.is_over;
+
+	(void)t;
+	if (is_watched && !relapse.has_image && mentions(parts, count, value_of(1))) {
+		relapse.has_image = true;
+		copy_disk(&sites[1], false);
+	} else if (is_watched && relapse.has_image &&
+		   mentions(parts, count, slice_str(KV_KEY_SNAPSHOTS)) && relapse.puts_left-- == 0) {
+		relapse.is_over = true;
+		put_standby_back();
+	}
+	return net->call(net, address, type, parts, count, deadline_ns, reply);
+}
+
+static void standby_loses_writes(void)
+{
+	struct kv_transport relapsing = {.call = relapsing_call};
+
+	for (uint32_t round = 0; round < 4; round++) {
+		struct mirror mi = {.config = config_of(&sites[1], &relapsing), .source = source};
+		const struct moment one = {{[1] = 1}}, other = {{[1] = 2}};
+		bool undoes = round % 2;
+
+		now = undoes ? one : other;
+		write_changes(source, &(struct moment){{0}}, &now);
+		(void)catch_up();
+		relapse.has_image = relapse.is_over = false;
+		relapse.puts_left = round / 2;
+		CHECK_OK(mirror_take_over(&mi, &why));
+		if (undoes) {
+			CHECK_OK(mirror_abandon(&mi, &why));
+			write_changes(mi.standby, &one, &other);
+		} else {
+			write_changes(source, &other, &one);
+		}
+		now = one;
+		if (mirror_step(&mi, &why) != 0)
+			mirror_fail(&mi, &why);
+		mirror_close(&mi);
+		CHECK_TRUE(relapse.is_over);
+		(void)catch_up();
+	}
 }
 
 /* ---- many small records ---- */
@@ -561,6 +637,16 @@ static void an_old_image_of_the_standby_keeps_no_stray_key(void)
 	with_two_stores(standby_goes_back);
 }
 
+static void a_recent_image_leaves_no_hole(void)
+{
+	with_two_stores(standby_loses_writes);
+}
+
+static void a_new_writer_finds_stray_keys(void)
+{
+	with_two_stores(stray_keys_outlive_their_writer);
+}
+
 static void withheld_pages_arrive_and_verify_keeps_its_rate(void)
 {
 	with_two_stores(copy_small_records);
@@ -574,6 +660,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_step_outlives_its_base),
 	CHECK_TEST(an_old_image_of_the_source_passes_for_no_snapshot),
 	CHECK_TEST(an_old_image_of_the_standby_keeps_no_stray_key),
+	CHECK_TEST(a_recent_image_leaves_no_hole),
+	CHECK_TEST(a_new_writer_finds_stray_keys),
 };
 
 /* Each case starts two stores, so `make test` has time for only the first two. */

@@ -1,5 +1,8 @@
 #!/bin/bash
 # Nodes with --blocks, which share two ext4 file systems: power cuts of all, transfers, and syncs that fail or hang.
+# No other test's mount namespace may copy these mounts: a file system would then outlive its power cut, and stay shut down.
+# shellcheck source=tests/system/lib/namespace_lib.sh
+. "$(dirname "$0")/../lib/namespace_lib.sh"
 # shellcheck source=tests/system/lib/space_lib.sh
 . "$(dirname "$0")/../lib/space_lib.sh"
 CLEANUP=leave

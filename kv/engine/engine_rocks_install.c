@@ -320,11 +320,12 @@ static int remove_leftover(struct rocks *r, unsigned family, const uint8_t prefi
 	return 0;
 }
 
-/* One seek per prefix. */
+/* One seek per prefix. A seek reads a value, and a repair leaves damaged values below a range delete.
+ * So only an unpurged family shows its deleted generations: `used` covers those of all others. */
 static int remove_dead(struct rocks *r, unsigned family, struct msg *m)
 {
-	rocksdb_iterator_t *it =
-		rocksdb_create_iterator_cf(r->db, r->read_all, r->families[family]);
+	const rocksdb_readoptions_t *how = rocks__is_unpurged(r, family) ? r->read_all : r->read;
+	rocksdb_iterator_t *it = rocksdb_create_iterator_cf(r->db, how, r->families[family]);
 	char *text = NULL;
 	int err = 0;
 

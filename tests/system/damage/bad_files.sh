@@ -81,10 +81,15 @@ restarts_unharmed() {
 	lines=$(wc -l <"$LOG")
 	starts
 	"$PROG/replicasame" "$EP" 60
-	if tail -n +$((lines + 1)) "$LOG" | grep -E 'damaged|rebuil'; then die "the damage has stayed"; fi
+	if tail -n +$((lines + 1)) "$LOG" | grep -E 'damaged|rebuil|without compaction'; then die "the damage has stayed"; fi
+}
+# A repair in place may leave a bad table below a range delete. Only a rebuild removes it, once a start has met it.
+has_replaced_table() { # has_replaced_table FILE
+	[[ $1 = *.sst && -e $1 ]] && grep -q 'this replica is repaired$' "$LOG" && ! grep -q 'rebuilt the engine' "$LOG"
 }
 
 try_damage() { # try_damage STATE KIND WAY
+	local file
 	clear_away
 	cp -a "$T/sound" "$T/data"
 	for n in 2 3; do serve $n; done
@@ -94,7 +99,8 @@ try_damage() { # try_damage STATE KIND WAY
 		"$PROG/replicasame" "$EP" 60
 		freeze "$(pid_of n1)" # or a compaction may remove the chosen table
 	fi
-	damage "$(path_of "$2")" "$3"
+	file=$(path_of "$2") || true # damage says why
+	damage "$file" "$3"
 	if [ "$1" = running ]; then node_kill 1 CONT; fi
 	if [ "$1" = stopped ] && ! starts; then
 		may_refuse "$@" || die "the node does not start"
@@ -105,6 +111,11 @@ try_damage() { # try_damage STATE KIND WAY
 	fi
 	px put later -f "$T/value.800K"
 	soon is_sound
+	if has_replaced_table "$file"; then
+		node_kill 1
+		starts
+		soon is_sound
+	fi
 	restarts_unharmed
 	node_kill 2 TERM
 	px put 'node 1 votes' yes

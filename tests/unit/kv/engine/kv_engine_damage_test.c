@@ -259,6 +259,45 @@ static void damage_is_not_absence(void)
 	check_logged(log, ".sst offset ");
 }
 
+/* An installation replaces a damaged blob. Its file stays below a range delete. */
+static void check_replaced_blob(void (*damage)(const char *path))
+{
+	static char value[8192];
+	struct engine_config cfg = {.dir = fx.dir, .no_compaction = true};
+	struct msg m = {0};
+	struct buf *chunks;
+	size_t count;
+	uint32_t crc;
+
+	ef_commit_put(g, 1, TABLE_BLOCK, "key", memset(value, 'v', sizeof(value) - 1));
+	crc = ef_checksum(g);
+	chunks = ef_chunks(g, 1 << 20, &count);
+	CHECK_OK(engine_flush(fx.engine));
+	ef_shut(&fx);
+	CHECK_INT_EQ(each_file(".blob", damage), 1);
+	CHECK_OK(engine_rocks_open(&cfg, &fx.engine, &m));
+	ef_install(engine_group_open(fx.engine, 1), chunks, count, 1);
+	ef_chunks_free(chunks, count);
+	ef_shut(&fx);
+	CHECK_OK(ef_try_open(&fx, &m));
+	CHECK_INT_EQ(ef_checksum(engine_group_open(fx.engine, 1)), crc);
+}
+
+static void a_replaced_flipped_blob_stops_no_open(void)
+{
+	check_replaced_blob(flip_bits);
+}
+
+static void a_replaced_cut_blob_stops_no_open(void)
+{
+	check_replaced_blob(cut);
+}
+
+static void a_replaced_lost_blob_stops_no_open(void)
+{
+	check_replaced_blob(delete);
+}
+
 /* ---- one byte, anywhere ---- */
 
 /* Whatever it hits: an error, or the state of a slot. (A manifest can end earlier than it did, and
@@ -479,6 +518,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_lost_current),
 	CHECK_TEST_WITH(setup, teardown, repeated_opens_leave_no_files),
 	CHECK_TEST_WITH(setup, teardown, damage_is_not_absence),
+	CHECK_TEST_WITH(setup, teardown, a_replaced_flipped_blob_stops_no_open),
+	CHECK_TEST_WITH(setup, teardown, a_replaced_cut_blob_stops_no_open),
+	CHECK_TEST_WITH(setup, teardown, a_replaced_lost_blob_stops_no_open),
 	CHECK_TEST_WITH(setup, remove_original, any_flipped_bit_is_noticed),
 	CHECK_TEST_WITH(NULL, teardown, another_format_is_refused),
 	CHECK_TEST_WITH(NULL, teardown, an_older_format_is_raised),

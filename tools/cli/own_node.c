@@ -8,6 +8,7 @@
 #include "base/address_list.h"
 #include "base/mem.h"
 #include "tools/cli/node_service.h"
+#include "tools/cli/settings_file.h"
 
 struct choice {
 	const char *wanted; /* numeric addresses of the store; NULL: any store */
@@ -68,13 +69,18 @@ static void consider(struct choice *c, char *dir)
 	close(d.fd);
 }
 
-static void choose(struct choice *c)
+/* A directory without a service may be left from a former store at the same addresses. Its key must
+ * not displace one that root has. */
+static void choose(struct choice *c, bool has_key)
 {
 	char path[64];
 
 	for (struct node_service n = {0}; node_service_next(&n);)
 		consider(c, n.dir);
 	for (unsigned id = 1; id < NODES_MAX; id++) { /* services made by hand */
+		snprintf(path, sizeof(path), SERVICE_SETTINGS "/node-%u.conf", id);
+		if (has_key && access(path, F_OK) != 0)
+			continue;
 		snprintf(path, sizeof(path), NODE_SERVICE_STATE "/%u", id);
 		consider(c, path);
 	}
@@ -123,7 +129,7 @@ int own_node_lend(struct cli_session *s, char **endpoints, bool given)
 			    : CLI_OK;
 	if (*endpoints && (given || !must) && !(c.wanted = s->endpoints))
 		return CLI_OK; /* the caller reports the bad address */
-	choose(&c);
+	choose(&c, !must && s->keyring->file.key && s->keyring->pins.count > 0);
 	if (c.key_file && !c.ambiguous)
 		rc = take(s, &c, endpoints);
 	else if (c.ambiguous && !c.wanted)

@@ -49,7 +49,8 @@ if [ "$*" = --quick ]; then
 elif [ $# -eq 0 ]; then # the long ones first
 	set -- bad_files versions space kill_nodes tools pages mount_upgrade mount_crash huge outage cache_close \
 		cache_fsync umount silent_mounts fsck nemesis locks clocks full_disk full_databases cells copies room \
-		balance_space txn_faults bad_disk partition slow_links slow unlinked acl coherence
+		balance_space txn_faults bad_disk partition slow_links slow unlinked acl coherence benchmark capacity \
+		two_disks one_directory switch volumes tallies
 	for name in $(printf '%s\n' "${!file_of[@]}" | sort); do
 		[[ ${file_of[$name]} = "$here"/special/* || " $* " = *" $name "* ]] || set -- "$@" "$name"
 	done

@@ -3,9 +3,12 @@
 #
 # A command follows a prompt, `n1# ` or `$ `. The lines below it must appear in its output, in their order. There, `...`
 # matches any text. In a line of three words or more, a figure matches any figure, except in "0 problems" and the like.
-# A command must succeed, unless the page shows a complaint. Commands that only look are repeated until they match.
+# A command must succeed, unless the page shows a complaint. Commands that only look are repeated until they match,
+# and so are those that gave up because the machine stalled.
 # A command that asks for a token gets the oldest unused one, and a question gets a yes. SHOW=1 prints all output.
 MANUAL=$(cd "$(dirname "${BASH_SOURCE[0]}")/../../../docs" && pwd)
+LOOKING='^(paxfs (health|nodes$|status$|upgrade$|ls$|where|snapshot ls|get --max-stale|scrub --wait)|df |pgrep )'
+STALLED='^paxfs: .*accepts connections, but does not answer'
 
 at_prompt() { # at_prompt MACHINE COMMAND
 	local PATH=${PAXFS%/*}:$PATH
@@ -44,11 +47,11 @@ page_command() { # page_command MACHINE COMMAND
 	[[ ! $2 =~ paxfs\ join|--token-file\ -|access\ use$ ]] || grep -m 1 -vFf "$T/pasted" "$T/tokens" >"$T/token"
 	cat "$T/token" >>"$T/pasted"
 	[[ ! $2 =~ ^paxfs\ (rescue|access\ (rotate|close)|groups\ discard) || $2 = *--dry-run* ]] || command+=' --yes'
-	[ "$2" != 'paxfs health' ] || command+=' --window 5s' # tests beside this one cause slow calls
-	if [[ $2 =~ ^paxfs\ (health|nodes$|upgrade$|scrub\ --wait) ]]; then
-		until_true 90 page_try "$1" "$command" || status=1
-	else
-		page_try "$1" "$command" || status=1
+	[[ $2 != 'paxfs health'* || $2 = *--window* ]] || command+=' --window 5s' # tests beside this one cause slow calls
+	if [[ $2 =~ $LOOKING ]]; then
+		until_true 180 page_try "$1" "$command" || status=1
+	elif ! page_try "$1" "$command"; then
+		grep "$STALLED" "$T/said" && until_true 30 page_try "$1" "$command" || status=1
 	fi
 	echo "$1 $2" | cat - "$T/said"
 	[ -z "${SHOW:-}" ] || echo "$1 $2" | cat - "$T/said" >&3

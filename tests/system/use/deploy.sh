@@ -72,7 +72,7 @@ test_four_commands() {
 	on n1 'paxfs setup --data /data & until [ -e /data/cluster ]; do kill -0 $!; sleep 0.01; done; kill -9 $!'
 	until_true 20 fails on n1 pgrep -f '^paxfs.node.*--id'
 	on n1 paxfs setup --data /data -o json | jq -er .tokens.node2 >"$T/replaced"
-	type_page deploy/three-servers 'Set up a store'
+	type_page deploy/three-servers 'Set up a store' '' 's/^made a closed store.*/revoked the unused token of node2/'
 	on web cp /usr/bin/bash /srv/
 	on n1 paxfs groups | awk '/^[0-9]/ { n += $3 == "1,2,3" } END { exit n != 17 }'
 	on web paxfs ls | grep -x bash

@@ -109,21 +109,30 @@ static int distrust_history(struct mirror *mi, struct msg *m)
 	return err;
 }
 
+/* Is @step the base that a standby has last reported? */
+static int ask_if_base(struct mirror *mi, struct kv_site_step step, bool *is_base, struct msg *m)
+{
+	struct kv_followers all = {0};
+	int err = at_source(m, kv_followers_list(mi->source, &all, m));
+
+	*is_base = false;
+	for (uint32_t i = 0; i < all.count; i++)
+		*is_base |= all.items[i].base_time_ns == step.time_ns;
+	kv_followers_release(&all);
+	return err;
+}
+
 /* A source that neither has the base nor remembers it may have gone back in time, as in a rescue.
  * ERR_STALE: the base is gone. */
 static int find_base(struct mirror *mi, struct msg *m)
 {
 	struct kv_site *s = &mi->site;
-	struct kv_followers all = {0};
-	bool remembers = false;
+	bool remembers;
 	int err = mirror_find_step(mi->source, s->base, m);
 
 	if (err != ERR_STALE || !s->base.source_id)
 		return err;
-	err = at_source(m, kv_followers_list(mi->source, &all, m));
-	for (uint32_t i = 0; i < all.count; i++)
-		remembers |= all.items[i].base_time_ns == s->base.time_ns;
-	kv_followers_release(&all);
+	err = ask_if_base(mi, s->base, &remembers, m);
 	if (!err && !remembers)
 		err = distrust_history(mi, m);
 	if (!err && !remembers) {
@@ -189,6 +198,17 @@ static int begin(struct mirror *mi, struct msg *m)
 	s->phase = phase;
 	s->cursor_len = 0;
 	return kv_site_put(mi->standby, s, m);
+}
+
+/* A step that has been committed before is from old disk images. They may have keys of a later one. */
+static int resume(struct mirror *mi, struct msg *m)
+{
+	bool was_committed;
+	int err = ask_if_base(mi, mi->site.next, &was_committed, m);
+
+	if (!err && was_committed)
+		return msg_set(m, ERR_STALE, "the standby has gone back to old disk images");
+	return err ? err : mirror_find_step(mi->source, mi->site.next, m);
 }
 
 /* ---- copying ---- */
@@ -311,7 +331,7 @@ static int run_phases(struct mirror *mi, struct msg *m)
 	if (err)
 		return err;
 	mi->step.resumed = s->phase == MIRROR_COPYING || s->phase == MIRROR_COMPARING;
-	err = mi->step.resumed ? mirror_find_step(mi->source, s->next, m) : begin(mi, m);
+	err = mi->step.resumed ? resume(mi, m) : begin(mi, m);
 	if (!err)
 		err = copy_or_compare(mi, m);
 	if (!err)

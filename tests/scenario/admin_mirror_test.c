@@ -465,6 +465,25 @@ static void stray_keys_outlive_their_writer(void)
 	}
 }
 
+static void take_standby_image(void)
+{
+	copy_disk(&sites[1], false);
+}
+
+static void stray_keys_land_in_a_former_step(void)
+{
+	struct mirror mi = new_mirror();
+
+	CHECK_OK(step_with(&mi, take_standby_image, WHILE_COPYING));
+	put_standby_back();
+	mi = new_mirror();
+	CHECK_OK(mirror_take_over(&mi, &why));
+	CHECK_U64_EQ(record().phase, MIRROR_COPYING);
+	write_changes(mi.standby, &now, &(struct moment){{1}});
+	mirror_close(&mi);
+	(void)catch_up();
+}
+
 static struct {
 	uint32_t puts_left; /* of the record or the catalog, until the image returns */
 	bool has_image, is_over;
@@ -647,6 +666,11 @@ static void a_new_writer_finds_stray_keys(void)
 	with_two_stores(stray_keys_outlive_their_writer);
 }
 
+static void a_committed_step_is_not_resumed(void)
+{
+	with_two_stores(stray_keys_land_in_a_former_step);
+}
+
 static void withheld_pages_arrive_and_verify_keeps_its_rate(void)
 {
 	with_two_stores(copy_small_records);
@@ -662,6 +686,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(an_old_image_of_the_standby_keeps_no_stray_key),
 	CHECK_TEST(a_recent_image_leaves_no_hole),
 	CHECK_TEST(a_new_writer_finds_stray_keys),
+	CHECK_TEST(a_committed_step_is_not_resumed),
 };
 
 /* Each case starts two stores, so `make test` has time for only the first two. */

@@ -143,6 +143,25 @@ test_a_demotion_waits_for_a_silent_mount() {
 	(cd "$A/queue" && xargs -a "$T/written" cat) | cmp - "$T/written"
 }
 
+test_a_promotion_ends_a_waiting_demotion() {
+	local mount demotion
+	new_sites
+	mkdir -p "$MNT2" "$A/queue"
+	become a mount -f "$(endpoints_of a)" "$MNT2" -o cache=fsync &
+	mount=$!
+	until_true 30 test -d "$MNT2/queue"
+	while [ ! -e "$T/enough" ] && echo line >>"$MNT2/queue/log"; do :; done &
+	until_true 60 has_claims
+	signal_now STOP $mount
+	touch "$T/enough"
+	refuses 1 'has ended this demotion' demote a &
+	demotion=$!
+	{ until_true 60 mirror_is a '.state == "demoting"' && at a mirror promote; } || demotion=
+	kill -CONT $mount
+	wait "$demotion"
+	mirror_is a '.state == "source"'
+}
+
 test_a_second_standby_is_left_behind() {
 	local b c
 	new_sites

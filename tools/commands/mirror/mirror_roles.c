@@ -26,6 +26,7 @@ struct change {
 	struct mirror mirror;
 	enum kv_site_state found; /* when this try began */
 	uint32_t tries;
+	bool has_begun; /* an earlier try has left the store demoting */
 };
 
 static int fail(struct change *c, int err, struct msg *m)
@@ -163,12 +164,17 @@ static int demote(struct change *c)
 {
 	struct mirror *mi = &c->mirror;
 	struct msg m = {""};
-	int err = kv_site_is_standby(&mi->site) ? 0 : prepare_demotion(c, &m);
+	uint64_t version = mi->site.version;
+	int err;
 
+	if (c->has_begun && c->found == KV_SITE_SOURCE)
+		return cli_error(CLI_FAILED, "`paxfs mirror promote` has ended this demotion");
+	err = kv_site_is_standby(&mi->site) ? 0 : prepare_demotion(c, &m);
 	if (err)
 		return fail(c, err, &m);
 	m.text[0] = '\0';
 	err = mirror_demote(mi, &m);
+	c->has_begun = c->found != KV_SITE_SOURCE || mi->site.version != version;
 	if (err == ERR_WOULD_BLOCK)
 		cli_error(0, "waiting for mounts to store their changes; `paxfs locks` names them");
 	while (err == ERR_WOULD_BLOCK)

@@ -1,5 +1,6 @@
 # paxfs: one GNU Makefile for all folders. V=1 shows full commands; BUILD=dir builds elsewhere.
 # `make help` lists the targets.
+MAKEFLAGS += --no-builtin-rules
 BUILD ?= build
 JOBS ?= $(shell nproc 2>/dev/null || echo 2)
 PREFIX ?= /usr/local

@@ -185,9 +185,9 @@ foreign_writes() { # a pending write is no new version of the data, but the othe
 	echo -n ...... >"$H/f"
 	hear ok "open a $H/f"
 	hear ok "open b $S/f"
-	for i in 1 2 3; do
+	for i in {a..z}; do
 		ask "peek a 6"
-		printf '%s\n' "write a 0 $i$i$i" "write b 3 $i$i$i" >&5 # no refresh comes between them
+		printf '%s\n' "write a 0 $i$i$i" "write b 3 $i$i$i" >&5 # in most rounds, no refresh comes between them
 		for _ in a b; do
 			read -r -t 60 got <&6
 			same "$got" ok

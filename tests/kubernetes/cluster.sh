@@ -26,7 +26,7 @@ await() { # await SECONDS COMMAND...
 		sleep 1
 	done
 }
-daemon() { "${@:2}" </dev/null >"/share/log/$1" 2>&1 & }
+daemon() { "${@:2}" </dev/null >"/share/log/$1" 2>&1 & disown; }
 
 tools() {
 	local packages=(containerd runc containernetworking-plugins busybox-static docker-registry skopeo

@@ -26,7 +26,8 @@
 	X(SPREAD, "files that lie away from their directories")                                    \
 	X(PREFETCH, "prefetching of small files")                                                  \
 	X(PUSHES, "blocks that travel ahead")                                                      \
-	X(QUERIES, "changes between snapshots, digests")
+	X(QUERIES, "changes between snapshots, digests")                                           \
+	X(FULL_PAGES, "segments that hold a full page of a moving shard")
 
 enum sim_generation {
 	SIM_GEN_NONE,

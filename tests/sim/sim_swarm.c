@@ -319,6 +319,8 @@ static void draw_level_3(uint64_t seed, const struct sim_swarm_options *o,
 		sim_snaps_enable(l);
 	if (shards)
 		sim_shards_enable();
+	if (shards && sim_draws(SIM_GEN_FULL_PAGES) && c->segment_bytes == 256 * 1024)
+		c->segment_bytes *= 2; /* a move's page has 256 KiB and one more record */
 }
 
 static void draw_changes(struct sim_cluster_config *c, enum sim_load kind)

@@ -144,11 +144,16 @@ static bool awaits_verdict(struct kvf *k, void *ctx)
 	return access(path_of(2, "kept"), F_OK) == 0;
 }
 
+/* Differing tallies start a second scrub. If node 3 leaves before that verdict, it keeps its copy. */
 static bool is_left_to_node_1(struct kvf *k, void *ctx)
 {
 	(void)ctx;
 	(void)kvf_steer(k, &(struct kv_steer){KV_STEER_MEMBERS, .group = 1, .members = {1, {1}}});
-	return kvf_logged(k, 3, "group=1: its replica on this node is deleted") > 0;
+	for (uint32_t id = 1; id <= 3; id++)
+		if (kvf_logged(k, id, "has the members 1"))
+			return kvf_logged(k, 3, "group=1: its replica on this node is deleted") ||
+			       kvf_keeps_copy(k, &(uint32_t){3});
+	return false;
 }
 
 static void missed_story(struct kvf *k)

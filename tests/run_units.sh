@@ -38,6 +38,8 @@ run_one() {
 	sed -n "s|^skip |skip $name: |p" "$log"
 	if [ "$failed" -ne 0 ]; then
 		grep -avE '^(ok  |skip |[0-9]+ passed, )' "$log" | tail -n 40 | sed 's/^/     /' || true
+		# The logs of nodes may have pushed the failed checks out of those lines.
+		grep -aE -m 5 '^(\./)?tests/[^ :]+:[0-9]+: ' "$log" | sed 's/^/FAIL /' || true
 	fi
 }
 

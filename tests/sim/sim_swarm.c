@@ -319,8 +319,6 @@ static void draw_level_3(uint64_t seed, const struct sim_swarm_options *o,
 		sim_snaps_enable(l);
 	if (shards)
 		sim_shards_enable();
-	if (shards && sim_draws(SIM_GEN_FULL_PAGES) && c->segment_bytes == 256 * 1024)
-		c->segment_bytes *= 2; /* a move's page has 256 KiB and one more record */
 }
 
 static void draw_changes(struct sim_cluster_config *c, enum sim_load kind)
@@ -657,6 +655,9 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	draw_cells(seed, o, &cluster);
 	draw_disks(seed, o, &cluster);
 	draw_volumes(kind, &cluster, &fs);
+	/* The balancer may move a shard in any run. A page has 256 KiB and one more record. */
+	if (sim_draws(SIM_GEN_FULL_PAGES) && !o->attack && cluster.segment_bytes == 256 * 1024)
+		cluster.segment_bytes *= 2;
 	hsim_interval_ns = draw_handovers(seed, kind, o);
 	if (stays_a_level_behind(seed, kind))
 		cluster.level = KV_LEVEL - 1;

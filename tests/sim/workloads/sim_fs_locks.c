@@ -212,8 +212,8 @@ static void raise_counter(struct fsim_worker *w, const struct fsim_owner *o, uns
 			  unsigned slot)
 {
 	unsigned counter = o->kind == FS_LOCK_FLOCK ? FSIM_LOCK_SLOTS : slot;
-	uint64_t value, session = fs_session(w->m->fs);
 	struct fs_file *f;
+	uint64_t value;
 
 	if (!fsim__hold_sure(o->now[file][slot], FS_LOCK_EXCLUSIVE) ||
 	    fs_file_open(w->m->fs, inos[file], FS_O_READ | FS_O_WRITE, &f) != 0)
@@ -222,7 +222,7 @@ static void raise_counter(struct fsim_worker *w, const struct fsim_owner *o, uns
 		(void)fiber_sleep(sim_between(0, HOLD_MAX_NS));
 		/* These locks belong to no open file and no program, so fs fences only calls that
 		 * began before their loss. sim_guarded.c judges the later ones. */
-		if (fs_session(w->m->fs) == session)
+		if (fs_session(w->m->fs) == o->session)
 			write_counter(w, f, file, counter, value + 1);
 	}
 	fs_file_close(f);

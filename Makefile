@@ -178,19 +178,25 @@ GIVE_BACK = trap 'test "$$(stat -c %u .)" != "$$SUDO_UID" || chown -hR --from=0 
 
 # Parts end with a line `N passed, N failed`; tests/run_all.sh adds them up.
 RUN_ALL = BUILD=$(BUILD) JOBS=$(JOBS) MAKE="$(MAKE)" tests/run_all.sh
-.PHONY: check test test-full test-unit test-system test-system-quick lint tests helpers
+.PHONY: check test test-full test-unit test-unit-quick test-system test-system-quick lint tests helpers
 check: ## For the edit loop: lints, unit tests, some simulator seeds (no root)
 	@$(RUN_ALL) check
 
-test: ## Install what is missing, build, and test each promise and feature in under 15 minutes (as root)
+test: ## Install what is missing, build, and test each promise and feature in under 10 minutes (as root)
 	@$(GIVE_BACK) $(RUN_ALL) quick
 
 test-full: ## The same with sanitizers, mutants, models and all system tests (as root)
 	@$(GIVE_BACK) $(RUN_ALL) full
 
-# Two for each processor, because they wait for disks and timeouts about half of the time.
+# Each takes about 10 s or more, mostly to start real nodes and engines.
+LONG := kv_start_nth $(addprefix kv_engine_,scans full nth patch) \
+	$(addprefix kv_node_,repair snapshot patch keys identity members rescue_shards births door large clients claims)
 test-unit: $(TEST_BIN) ## Run the unit, paper and scenario tests
-	@JOBS=$$((2 * $(JOBS))) tests/run_units.sh $(BUILD) $(TEST_BIN)
+test-unit-quick: $(filter-out $(foreach t,$(LONG),%/$(t)_test),$(TEST_BIN)) ## The same without the long ones
+
+# Two for each processor, because they wait for disks and timeouts about half of the time.
+test-unit test-unit-quick:
+	@JOBS=$$((2 * $(JOBS))) tests/run_units.sh $(BUILD) $^
 
 test-system: all helpers releases ## Run the system tests: real mounts, real processes (as root)
 	@BUILD=$(BUILD) tests/system/run.sh

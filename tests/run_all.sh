@@ -62,7 +62,7 @@ without_deadlines() {
 
 unit_tests() {
 	if [ "$size" != full ]; then
-		part unit "${sampled[@]}" "${make_part[@]}" test-unit || true
+		part unit "${sampled[@]}" "${make_part[@]}" test-unit-quick || true
 		return
 	fi
 	part unit "${make_part[@]}" test-unit || true

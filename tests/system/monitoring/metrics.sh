@@ -192,12 +192,14 @@ test_rules_and_dashboards_name_what_exists() {
 }
 
 depose() { # depose SIGNAL REASON: sets VICTIM
-	local changes before
+	local changes before pid
 	VICTIM=$(busiest)
+	pid=$(node_pid "$VICTIM")
 	changes="sum(paxfs_leader_changes_total{reason=\"$2\",instance!=\"n$VICTIM\"})"
 	before=$(value "$changes")
 	kill_node "$VICTIM" "$1"
 	becomes "$changes > $before"
+	[ "$1" = STOP ] || until_true 30 gone "$pid" # a node hands its groups over before it ends
 }
 test_leaders_change_for_a_reason() {
 	cp "$T/data/targets.json" "$T/targets"

@@ -75,8 +75,11 @@ static uint64_t ask_libfuse(struct mount *mt, struct fuse_conn_info *conn)
 
 static uint64_t ask_libfuse(const struct mount *mt, const struct fuse_conn_info *conn)
 {
-	(void)conn;
-	return FUSE_SETXATTR_EXT | (mt->cfg->options->no_direct_mmap ? 0 : DIRECT_IO_ALLOW_MMAP);
+	uint64_t flags = FUSE_SETXATTR_EXT;
+
+	if (conn->want & FUSE_CAP_PARALLEL_DIROPS) /* libfuse accepts it, but does not tell the kernel */
+		flags |= FUSE_PARALLEL_DIROPS;
+	return flags | (mt->cfg->options->no_direct_mmap ? 0 : DIRECT_IO_ALLOW_MMAP);
 }
 #endif
 

@@ -206,6 +206,8 @@ old_name_is_used() {
 	outwait_timeouts
 	[ -e "$HERE/running" ]
 	cwd_is "$HERE/old/job"
+	says ../state running
+	! grep 'was locked' "$LOG" || die "the kernel runs only one lookup at a time in a directory"
 	mv "$THERE/old/job" "$THERE/old/job.1"
 	perl -e 'mkdir shift or die' "$HERE/old/job" # it holds a lock that the walk needs
 	until_true 30 cwd_is "$HERE/old/job.1"

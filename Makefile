@@ -156,10 +156,11 @@ test_folder = $(strip $(if $(filter tests/unit/%/,$(dir $(1))),\
 	$(call library_of,$(patsubst tests/unit/%/,%,$(dir $(1)))),\
 	$(patsubst kv,kv_node,$(firstword $(subst _, ,$(notdir $(1)))))))
 
-# There are many of them, and gold links twice as fast. Under sanitizers, most test files take longer to
-# optimise than to run; the plain build reports their warnings.
+# There are many of them, and gold links twice as fast. Most test files take longer to optimise than to run, so
+# only a given OPT applies to them. The plain build reports their warnings.
 TEST_LINKER := $(if $(shell command -v ld.gold),-fuse-ld=gold)
-$(BUILD)/tests/%_test.o: CFLAGS += $(if $(findstring -fsanitize,$(SAN)),-Og -w)
+$(BUILD)/tests/%_test.o: CFLAGS += $(if $(findstring -fsanitize,$(SAN)),-Og -w,\
+	$(if $(filter file,$(origin OPT)),-O0 -U_FORTIFY_SOURCE))
 
 .SECONDEXPANSION:
 $(TEST_BIN): $(BUILD)/%: $(BUILD)/%.o $(BUILD)/libtest.a $$(call libs_of,$$(call test_folder,$$*))
@@ -178,7 +179,7 @@ GIVE_BACK = trap 'test "$$(stat -c %u .)" != "$$SUDO_UID" || chown -hR --from=0 
 
 # Parts end with a line `N passed, N failed`; tests/run_all.sh adds them up.
 RUN_ALL = BUILD=$(BUILD) JOBS=$(JOBS) MAKE="$(MAKE)" tests/run_all.sh
-.PHONY: check test test-full test-unit test-unit-quick test-system test-system-quick lint tests helpers
+.PHONY: check test test-full test-unit test-unit-quick test-system test-system-quick lint tests tests-quick helpers
 check: ## For the edit loop: lints, unit tests, some simulator seeds (no root)
 	@$(RUN_ALL) check
 
@@ -189,10 +190,11 @@ test-full: ## The same with sanitizers, mutants, models and all system tests (as
 	@$(GIVE_BACK) $(RUN_ALL) full
 
 # Each takes about 10 s or more, mostly to start real nodes and engines.
-LONG := kv_start_nth $(addprefix kv_engine_,scans full nth patch) \
+LONG := kv_start_nth $(addprefix kv_engine_,scans full nth patch disk many tombstones) \
 	$(addprefix kv_node_,repair snapshot patch keys identity members rescue_shards births door large clients claims)
+QUICK_BIN := $(filter-out $(foreach t,$(LONG),%/$(t)_test),$(TEST_BIN))
 test-unit: $(TEST_BIN) ## Run the unit, paper and scenario tests
-test-unit-quick: $(filter-out $(foreach t,$(LONG),%/$(t)_test),$(TEST_BIN)) ## The same without the long ones
+test-unit-quick: $(QUICK_BIN) ## The same without the long ones
 
 # Two for each processor, because they wait for disks and timeouts about half of the time.
 test-unit test-unit-quick:
@@ -220,6 +222,7 @@ lint-clang: ## Check that clang accepts all C files, also with the additions of 
 	@CONVERSION="$(CONVERSION_clang)" $(ANALYSE) --clang $(WARN_clang)
 
 tests: $(TEST_BIN) ## Build the test binaries
+tests-quick: $(QUICK_BIN) ## The same without the long ones
 helpers: $(HELPER_BIN) ## Build the programs that system tests and benchmarks use
 
 # The same sources in build directories of their own.

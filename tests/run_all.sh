@@ -31,7 +31,7 @@ lint_sources=${LINT_FILES:-30}
 sampled=(tests/scratch_disk.sh env SAMPLE=1)
 
 build() {
-	local targets=(all tests "$BUILD/paxfs-sim")
+	local targets=(all tests-quick "$BUILD/paxfs-sim")
 
 	if [ "$size" != check ]; then
 		part deps ./deps.sh "${size/quick/all}" || return
@@ -39,7 +39,7 @@ build() {
 	fi
 	probe_machine # with the programs of those packages
 	[ "$size" = check ] || echo "Probed for ${NEEDS// /, }. This machine lacks: ${LACKS:-nothing}."
-	[ "$size" != full ] || targets+=("$BUILD/paxfs-scale" releases asan-build tsan-build failpoints-build)
+	[ "$size" != full ] || targets+=(tests "$BUILD/paxfs-scale" releases asan-build tsan-build failpoints-build)
 	[ -e "$BUILD/libbase.a" ] || build_began=$SECONDS
 	part build "${make_part[@]}" "${targets[@]}"
 }

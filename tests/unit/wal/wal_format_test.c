@@ -91,7 +91,7 @@ static void the_fields_are_where_the_table_says(void)
 
 static void every_flipped_bit_is_detected(void)
 {
-	uint8_t payload[100];
+	uint8_t payload[100] = {0};
 	struct wal_frame f = frame_of(payload, sizeof(payload)), got;
 	struct wal_image image;
 
@@ -172,7 +172,7 @@ static void a_seal_is_read_back(void)
 {
 	struct wal_seal seal = {.next_number = 7, .next_generation = UINT64_MAX / 3, .end = 65536};
 	struct wal_seal got;
-	uint8_t payload[WAL_SEAL_PAYLOAD];
+	uint8_t payload[WAL_SEAL_PAYLOAD] = {0};
 	struct wal_frame f = {.type = WAL_SEAL, .payload = slice_of(payload, sizeof(payload))};
 
 	wal__seal_put(payload, &seal);

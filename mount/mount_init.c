@@ -1,8 +1,9 @@
 /* What the kernel and this mount agree on when the session begins: the answer to INIT.
  *
  * One flag lets files be mapped that are read and written past the page cache. Another one makes
- * SETXATTR say whether its caller may keep set-group-id. libfuse has both from 3.17 on. With older
- * versions the session sends through a function of ours, which adds them to libfuse's answer.
+ * SETXATTR say whether its caller may keep set-group-id. A third lets lookups in one directory overlap.
+ * libfuse has them from 3.17 on. With older versions the session sends through a function of ours,
+ * which adds them to libfuse's answer.
  * The flags for SYNCFS and id-mapped mounts always go that way.
  */
 #include <linux/fuse.h>

@@ -155,21 +155,28 @@ bool claim__may_patch_blindly(struct fs_claims *c, const struct txn_mini *m)
 }
 
 /* The first names of the directory that the overlay lacks, with their inodes. A few calls in a
- * large directory must not load all of it, so misses have to earn the pages after the first. */
-static void add_names(struct fs_claims *c, struct slice key, struct txn_mini *m)
+ * large directory must not load all of it, so misses have to earn the pages after the first.
+ * Calls that miss while a page is under way get a few names, instead of that page again. */
+static int load_names(struct fs_claims *c, struct slice key, struct txn_mini *m)
 {
 	struct claim_place *p = claim__place(c, claim__place_of(key));
 	uint64_t page = u64_min(u64_max(p->fetched, PAGE_FIRST), PAGE_MAX);
 	fs_ino dir = be64_get(key.p + 2);
 	struct fs_key first, to;
 	struct slice from;
+	bool is_small;
+	int err;
 
 	fs__range_kind(&first, &to, dir, FS_KIND_DENTRY);
 	from = fs__key_slice(&first);
-	if (txn_overlay_covers(c->overlay, from) &&
-	    p->fetched > u64_min(++p->misses * MISS_NAMES, NAMES_MAX)) {
+	is_small = (txn_overlay_covers(c->overlay, from) &&
+		    p->fetched > u64_min(++p->misses * MISS_NAMES, NAMES_MAX)) ||
+		   p->loading == dir;
+	if (is_small) {
 		from = slice_of(key.p, u64_min(key.len, FS_DENTRY_HEAD));
 		page = PAGE_SMALL;
+	} else {
+		p->loading = dir;
 	}
 	while (txn_overlay_covers(c->overlay, from))
 		from = txn_overlay_range(c->overlay, from)->to;
@@ -177,16 +184,36 @@ static void add_names(struct fs_claims *c, struct slice key, struct txn_mini *m)
 		     (struct slice){0});
 	fs__key_inode(&first, dir);
 	txn_get(m, fs__key_slice(&first));
+	err = txn_overlay_load(c->overlay, m);
+	if (!is_small && p->loading == dir)
+		p->loading = 0;
+	return err;
 }
 
 /* At the end of a file, this learns that all later blocks of the stripe are absent. */
-static void add_blocks(struct slice key, struct txn_mini *m)
+static int load_blocks(struct fs_claims *c, struct slice key, struct txn_mini *m)
 {
 	struct fs_key from, to;
 
 	fs__range_blocks(&from, &to, be64_get(key.p + 2), be64_get(key.p + FS_KEY_HEAD),
 			 UINT64_MAX);
 	txn_scan(m, fs__key_slice(&from), fs__key_slice(&to), 2);
+	return txn_overlay_load(c->overlay, m);
+}
+
+static int load_first_missing(struct fs_claims *c, const struct txn_mini *m, struct txn_mini *ahead)
+{
+	for (uint32_t i = 0; i < m->read_count; i++)
+		if (lacks(c, m->reads[i].key, FS_KIND_DENTRY))
+			return load_names(c, m->reads[i].key, ahead);
+	for (uint32_t i = 0; i < m->cond_count; i++)
+		if (lacks(c, m->conds[i].key, FS_KIND_DENTRY))
+			return load_names(c, m->conds[i].key, ahead);
+	for (uint32_t i = 0; i < m->mut_count; i++)
+		if (m->muts[i].kind == TXN_PATCH && m->muts[i].number == 0 &&
+		    lacks(c, m->muts[i].key, FS_KIND_BLOCK))
+			return load_blocks(c, m->muts[i].key, ahead);
+	return 0;
 }
 
 int claim__fetch_ahead(struct fs_claims *c, const struct txn_mini *m)
@@ -195,17 +222,7 @@ int claim__fetch_ahead(struct fs_claims *c, const struct txn_mini *m)
 	int err;
 
 	txn_mini_init(&ahead);
-	for (uint32_t i = 0; i < m->read_count && ahead.read_count == 0; i++)
-		if (lacks(c, m->reads[i].key, FS_KIND_DENTRY))
-			add_names(c, m->reads[i].key, &ahead);
-	for (uint32_t i = 0; i < m->cond_count && ahead.read_count == 0; i++)
-		if (lacks(c, m->conds[i].key, FS_KIND_DENTRY))
-			add_names(c, m->conds[i].key, &ahead);
-	for (uint32_t i = 0; i < m->mut_count && ahead.read_count == 0; i++)
-		if (m->muts[i].kind == TXN_PATCH && m->muts[i].number == 0 &&
-		    lacks(c, m->muts[i].key, FS_KIND_BLOCK))
-			add_blocks(m->muts[i].key, &ahead);
-	err = ahead.read_count > 0 ? txn_overlay_load(c->overlay, &ahead) : 0;
+	err = load_first_missing(c, m, &ahead);
 	if (!err)
 		err = ahead.read_count > 0;
 	txn_mini_release(&ahead);

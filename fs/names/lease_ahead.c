@@ -149,6 +149,7 @@ static uint64_t read_inodes(struct fs *fs, const struct fs_name *n, uint32_t gro
 void fs__lease_ahead(struct fs *fs, const struct fs_name *n)
 {
 	struct fs_lease_ahead *a;
+	uint64_t walk, hash;
 	uint32_t group;
 
 	if (!may_lease_ahead(fs, &n->entry))
@@ -163,7 +164,10 @@ void fs__lease_ahead(struct fs *fs, const struct fs_name *n)
 		return;
 	}
 	if (a->asked[group].walk == a->walk && n->hash <= a->asked[group].hash)
-		return; /* the lease has lapsed or was refused; asking again would gain nothing */
-	a->asked[group].walk = a->walk;
-	a->asked[group].hash = read_inodes(fs, n, group);
+		return; /* the lease is on its way, has lapsed or was refused */
+	walk = a->asked[group].walk = a->walk;
+	a->asked[group].hash = UINT64_MAX; /* for the lookups that come meanwhile */
+	hash = read_inodes(fs, n, group);
+	if (a->asked[group].walk == walk)
+		a->asked[group].hash = hash;
 }

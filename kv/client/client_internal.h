@@ -41,6 +41,13 @@ struct kv_inflight { /* a write whose reply has not been seen */
 };
 TAILQ_HEAD(kv_inflight_list, kv_inflight);
 
+struct kv_leased_read { /* that is under way; all zeros at first */
+	struct buf head;
+	bool has_range; /* among its wishes; it is then in `range_wishes` */
+	uint64_t object; /* of the first range */
+	LIST_ENTRY(kv_leased_read) link;
+};
+
 struct kv_client {
 	struct txn_executor executor;
 	struct kv_client_config cfg; /* endpoints and name owned */
@@ -76,6 +83,7 @@ struct kv_client {
 	bool leasing;
 	struct kv_lease *leases; /* by group: client_lease.c */
 	struct known known;
+	LIST_HEAD(, kv_leased_read) range_wishes;
 
 	struct kv_claims *claims; /* client_claim.c; NULL before the first */
 	kv_wanted_fn *wanted_fn;
@@ -225,16 +233,18 @@ void kv__lease_leave(struct kv_client *c);
 void kv__lease_forget(struct kv_client *c); /* all leases, and all that it knows under them */
 /* True: @m only reads, and @r is its result, from memory. */
 bool kv__lease_answer(struct kv_client *c, const struct txn_mini *m, struct txn_result *r);
-/* Fill @head with the kv_leased for a request to @group, or leave it empty. Before a write, the client
+/* Fill the head with the kv_leased for a request to @group, or leave it empty. Before a write, the client
  * forgets what that may change. */
 void kv__lease_for_read(struct kv_client *c, uint32_t group, const struct txn_mini *m,
-			struct buf *head);
+			struct kv_leased_read *read);
 void kv__lease_for_write(struct kv_client *c, const struct txn_part *parts, uint32_t part_count,
 			 const struct txn_mini *m, struct buf *head); /* to the group of parts[0] */
 
 /* ---- client_wish.c ---- */
 /* Appends the wishes that go with the reads of @m. False: none of them can be leased. */
-bool kv__wishes(struct known *k, uint32_t group, const struct txn_mini *m, struct buf *out);
+bool kv__wishes(struct kv_client *c, uint32_t group, const struct txn_mini *m,
+		struct kv_leased_read *read, struct buf *out);
+void kv__leased_read_release(struct kv_leased_read *read);
 
 /* ---- client_commit.c: see struct txn_executor ---- */
 int kv__commit(struct txn_executor *x, const struct txn_large *l, struct txn_result *r);

@@ -215,14 +215,14 @@ bool kv_client_leased_value(struct kv_client *c, struct slice key, uint64_t span
 /* ---- calls ---- */
 
 void kv__lease_for_read(struct kv_client *c, uint32_t group, const struct txn_mini *m,
-			struct buf *head)
+			struct kv_leased_read *read)
 {
 	struct buf wishes = BUF_INIT;
 
 	if (!c->leasing)
 		return;
-	if (kv__wishes(&c->known, group, m, &wishes) && buf_ok(&wishes))
-		encode(c, group, KV_LEASED_READ, buf_slice(&wishes), head);
+	if (kv__wishes(c, group, m, read, &wishes) && buf_ok(&wishes))
+		encode(c, group, KV_LEASED_READ, buf_slice(&wishes), &read->head);
 	buf_release(&wishes);
 }
 

@@ -14,7 +14,7 @@ struct read_round {
 	struct txn_part *parts;
 	struct buf replies[TXN_GROUPS_MAX];
 	struct slice bodies[TXN_GROUPS_MAX];
-	struct buf leased; /* of a read of one group */
+	struct kv_leased_read leased; /* of a read of one group */
 	uint64_t deadline_ns;
 };
 
@@ -35,7 +35,7 @@ static int read_part(void *ctx, uint32_t i)
 	struct read_round *r = ctx;
 	struct kv_call call = {.group = r->parts[i].group,
 			       .type = KV_READ,
-			       .leased = buf_slice(&r->leased),
+			       .leased = buf_slice(&r->leased.head),
 			       .reply_bytes = kv__reply_bytes(r->c, r->m, r->parts[i].group),
 			       .request = buf_slice(&r->parts[i].body)};
 	bool unknown = false;
@@ -60,7 +60,7 @@ static void round_free(struct read_round *r) /* takes NULL */
 		return;
 	for (uint32_t i = 0; i < TXN_GROUPS_MAX; i++)
 		buf_release(&r->replies[i]);
-	buf_release(&r->leased);
+	kv__leased_read_release(&r->leased);
 	mem_free(r);
 }
 

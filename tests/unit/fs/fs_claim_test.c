@@ -195,6 +195,31 @@ CLAIM_CASE(a_large_directory_is_fetched_once_and_only_if_that_pays)
 	CHECK_TRUE(p->fetched < 5000 && fsx_claiming.fetches < 100);
 }
 
+static void look_up_next(void *next)
+{
+	char name[16];
+
+	(void)snprintf(name, sizeof(name), "n%u", (*(unsigned *)next)++);
+	CHECK_OK(fsc_lookup(c, dir, name));
+}
+
+CLAIM_CASE(parallel_lookups_fetch_no_page_twice)
+{
+	struct fiber_group callers = {0};
+	unsigned next = 0;
+
+	for (unsigned i = 0; i < 500; i++)
+		fsc_file(c, dir, name_of(i), "");
+	pass(2 * NS_PER_S);
+	touch_twice(dir);
+	m->x->delay_ns = NS_PER_MS;
+	for (unsigned i = 0; i < 32; i++)
+		CHECK_OK(fiber_group_start(&callers, m->x->fibers, look_up_next, &next));
+	fiber_group_join(&callers);
+	CHECK_TRUE(fs_is_claimed(c->fs, dir));
+	CHECK_TRUE(claim__place(c->fs->claims, fs__place(dir))->fetched < 1000);
+}
+
 CLAIM_CASE(overwriting_and_deleting_fetch_no_data)
 {
 	struct fs_file *f = fsc_open(m, file, RW);
@@ -747,6 +772,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_file_in_the_root_is_written_from_memory),
 	CHECK_TEST(a_large_tree_spreads_over_few_places),
 	CHECK_TEST(a_large_directory_is_fetched_once_and_only_if_that_pays),
+	CHECK_TEST(parallel_lookups_fetch_no_page_twice),
 	CHECK_TEST(overwriting_and_deleting_fetch_no_data),
 	CHECK_TEST(a_call_that_exceeds_a_batch_writes_through),
 	CHECK_TEST(the_queue_holds_only_the_throughput_of_the_last_second),

@@ -363,6 +363,54 @@ FSC_CASE(in_a_snapshot_lookups_in_order_fetch_ahead)
 	fs_close(frozen);
 }
 
+static struct {
+	struct fs *frozen;
+	char names[32][16]; /* in the order of a listing */
+	unsigned count, scans;
+} crowd;
+
+static bool note_name(void *ctx, const struct fs_dirent *d)
+{
+	(void)ctx;
+	memcpy(crowd.names[crowd.count++], d->name.p, d->name.len);
+	return true;
+}
+
+static void look_up_frozen(void *name)
+{
+	struct fs_attr a;
+
+	CHECK_OK(fs_lookup(crowd.frozen, ROOT, slice_str(name), &a));
+}
+
+static void count_scans(struct fsx *x, const struct txn_mini *mini)
+{
+	(void)x;
+	crowd.scans += mini->read_count > 0 && mini->reads[0].kind == TXN_SCAN_REF;
+}
+
+FSC_CASE(in_a_snapshot_parallel_lookups_fetch_ahead_once)
+{
+	struct fiber_group callers = {0};
+	char name[16];
+
+	memset(&crowd, 0, sizeof(crowd));
+	crowd.frozen = open_frozen(m);
+	for (unsigned i = 0; i < 32; i++) {
+		(void)snprintf(name, sizeof(name), "f%u", i);
+		(void)fsc_file(m, ROOT, name, "");
+	}
+	CHECK_OK(fs_readdir(m->fs, ROOT, 2, false, note_name, NULL));
+	m->x->delay_ns = NS_PER_MS;
+	m->x->before = count_scans;
+	for (unsigned i = 0; i < crowd.count; i++)
+		CHECK_OK(fiber_group_start(&callers, m->x->fibers, look_up_frozen, crowd.names[i]));
+	fiber_group_join(&callers);
+	m->x->before = NULL;
+	CHECK_U64_EQ(crowd.scans, 1);
+	fs_close(crowd.frozen);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(an_empty_directory_has_two_entries),
 	CHECK_TEST(what_cannot_be_listed),
@@ -371,6 +419,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(attributes_come_along_where_they_can),
 	CHECK_TEST(in_a_snapshot_a_listing_answers_lookups),
 	CHECK_TEST(in_a_snapshot_lookups_in_order_fetch_ahead),
+	CHECK_TEST(in_a_snapshot_parallel_lookups_fetch_ahead_once),
 	CHECK_TEST(names_come_and_go_meanwhile),
 	CHECK_TEST(removing_while_listing),
 	CHECK_TEST(over_several_groups),

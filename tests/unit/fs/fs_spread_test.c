@@ -651,6 +651,43 @@ SPREAD_CASE(a_listing_asks_each_group_once)
 	m->x->before = NULL;
 }
 
+static struct {
+	struct fs *fs;
+	const struct fs_dirent *entry;
+	unsigned repeats;
+} current;
+
+static bool note_and_look_up(void *fs, const struct fs_dirent *d)
+{
+	current.fs = fs;
+	current.entry = d;
+	look_up(fs, d);
+	current.entry = NULL;
+	return true;
+}
+
+static void repeat_during_scans(struct fsx *x, const struct txn_mini *mini)
+{
+	uint64_t reads = x->reads;
+
+	if (!current.entry || mini->read_count != 1 || mini->reads[0].kind != TXN_SCAN)
+		return;
+	look_up(current.fs, current.entry);
+	CHECK_TRUE(x->reads <= reads + 2); /* the name and its inode */
+	current.repeats++;
+}
+
+SPREAD_CASE(a_lookup_does_not_ask_for_inodes_that_are_on_their_way)
+{
+	m->fs->o.spread_all = true;
+	count_away(m, FILES, 0);
+	m->fs->b.is_leased = is_leased;
+	m->x->before = repeat_during_scans;
+	CHECK_OK(fs_readdir(m->fs, dir, 2, false, note_and_look_up, m->fs));
+	CHECK_TRUE(current.repeats > 0);
+	m->x->before = NULL;
+}
+
 static bool pass_over(void *ctx, const struct fs_dirent *d)
 {
 	(void)ctx, (void)d;
@@ -721,6 +758,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(an_overtaken_put_keeps_its_data_with_the_inode),
 	CHECK_TEST(a_tree_walk_asks_each_group_once),
 	CHECK_TEST(a_listing_asks_each_group_once),
+	CHECK_TEST(a_lookup_does_not_ask_for_inodes_that_are_on_their_way),
 	CHECK_TEST(lookups_by_name_after_a_listing_ask_each_group_once),
 	CHECK_TEST(access_times_take_one_write_for_each_group),
 };

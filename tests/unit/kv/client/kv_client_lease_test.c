@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/fiber_group.h"
 #include "kv/waiver.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_client_fixture.h"
@@ -368,6 +369,32 @@ STORY(wishes_follow_the_reads)
 	CHECK_U64_EQ(nodes.calls[KV_LEASED_READ], 4);
 }
 
+static void run_words(void *words)
+{
+	run(words);
+}
+
+/* Returns the wishes of @words, whose read stays under way. */
+static const char *begin_read(struct fiber_group *readers, char *words)
+{
+	CHECK_OK(fiber_group_start(readers, k.fibers, run_words, words));
+	CHECK_OK(fiber_sleep(1));
+	return nodes.wishes;
+}
+
+STORY(one_read_at_a_time_wishes_for_a_range_of_an_object)
+{
+	struct fiber_group readers = {0};
+
+	CHECK_STR_EQ(begin_read(&readers, "7Dx"), "7D..7E/32 7Dx");
+	CHECK_STR_EQ(begin_read(&readers, "7Dy"), "7Dy");
+	CHECK_STR_EQ(begin_read(&readers, "7I 7D..7E/3"), "7I");
+	CHECK_STR_EQ(begin_read(&readers, "8Dy"), "8D..8E/32 8Dy");
+	fiber_group_join(&readers);
+	run("7Dy");
+	CHECK_STR_EQ(nodes.wishes, "7D..7E/32 7Dy");
+}
+
 STORY(the_least_recently_used_objects_go)
 {
 	char words[] = "0I=d 0Xa=d 0Xb=d 0Xc=d 0Xd=d";
@@ -471,6 +498,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(only_a_participant_that_could_wait_gets_a_waiver),
 	CHECK_TEST(malformed_facts_end_all_of_that_group),
 	CHECK_TEST(wishes_follow_the_reads),
+	CHECK_TEST(one_read_at_a_time_wishes_for_a_range_of_an_object),
 	CHECK_TEST(the_least_recently_used_objects_go),
 	CHECK_TEST(an_old_node_gets_plain_calls_for_a_while),
 	CHECK_TEST(a_client_that_ends_leaves_and_has_no_heir),

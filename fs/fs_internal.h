@@ -58,7 +58,7 @@ struct fs_hints {
 		fs_ino dir;
 		uint64_t hash, run;
 	} last;
-	bool is_looking_ahead; /* a second lookup would fetch nearly the same names */
+	fs_ino ahead_dir; /* a lookup is fetching its next names; or 0 */
 };
 
 /* ---- counted blocks of files with holes (holes.c) ---- */

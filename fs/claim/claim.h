@@ -46,7 +46,7 @@ struct claim_place {
 	enum claim_state state;
 	uint32_t requests;	  /* ordinary ones that are under way, or wait for the release */
 	uint32_t fetched, misses; /* of names, under this claim */
-	fs_ino loading;		  /* a page of this directory is under way; or 0 */
+	bool loads_page;	  /* a large page of names is under way */
 	uint32_t changes;	  /* by programs, likewise */
 	uint32_t block_fetches;	  /* that are under way */
 	bool ending;		  /* the claim will not be HELD again */

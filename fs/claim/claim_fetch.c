@@ -169,14 +169,14 @@ static int load_names(struct fs_claims *c, struct slice key, struct txn_mini *m)
 
 	fs__range_kind(&first, &to, dir, FS_KIND_DENTRY);
 	from = fs__key_slice(&first);
-	is_small = (txn_overlay_covers(c->overlay, from) &&
-		    p->fetched > u64_min(++p->misses * MISS_NAMES, NAMES_MAX)) ||
-		   p->loading == dir;
+	is_small = p->loads_page || (txn_overlay_covers(c->overlay, from) &&
+				     p->fetched > u64_min(++p->misses * MISS_NAMES, NAMES_MAX));
+	p->misses += p->loads_page;
 	if (is_small) {
 		from = slice_of(key.p, u64_min(key.len, FS_DENTRY_HEAD));
 		page = PAGE_SMALL;
 	} else {
-		p->loading = dir;
+		p->loads_page = true;
 	}
 	while (txn_overlay_covers(c->overlay, from))
 		from = txn_overlay_range(c->overlay, from)->to;
@@ -185,8 +185,8 @@ static int load_names(struct fs_claims *c, struct slice key, struct txn_mini *m)
 	fs__key_inode(&first, dir);
 	txn_get(m, fs__key_slice(&first));
 	err = txn_overlay_load(c->overlay, m);
-	if (!is_small && p->loading == dir)
-		p->loading = 0;
+	if (!is_small)
+		p->loads_page = false;
 	return err;
 }
 

@@ -84,11 +84,11 @@ static void look_ahead(struct fs *fs, struct fs_name *n)
 	h->last.run = h->last.dir == n->dir && h->last.hash < n->hash ? h->last.run + 1 : 0;
 	h->last.dir = n->dir;
 	h->last.hash = n->hash;
-	if (h->last.run < IN_ORDER_MIN || h->is_looking_ahead || fs__name_hint(fs, n))
+	if (h->last.run < IN_ORDER_MIN || h->ahead_dir == n->dir || fs__name_hint(fs, n))
 		return;
-	h->is_looking_ahead = true;
+	h->ahead_dir = n->dir;
 	fs__names_ahead(fs, n);
-	h->is_looking_ahead = false;
+	h->ahead_dir = 0;
 }
 
 static int lookup_name(struct fs *fs, fs_ino parent, struct slice name, struct fs_attr *a)

@@ -233,8 +233,8 @@ void kv__lease_leave(struct kv_client *c);
 void kv__lease_forget(struct kv_client *c); /* all leases, and all that it knows under them */
 /* True: @m only reads, and @r is its result, from memory. */
 bool kv__lease_answer(struct kv_client *c, const struct txn_mini *m, struct txn_result *r);
-/* Fill the head with the kv_leased for a request to @group, or leave it empty. Before a write, the client
- * forgets what that may change. */
+/* Fill the head with the kv_leased for a request to @group, or leave it empty. Before a write, the
+ * client forgets what that may change. */
 void kv__lease_for_read(struct kv_client *c, uint32_t group, const struct txn_mini *m,
 			struct kv_leased_read *read);
 void kv__lease_for_write(struct kv_client *c, const struct txn_part *parts, uint32_t part_count,

@@ -14,7 +14,7 @@ struct wisher {
 	struct buf *out;
 };
 
-/* Only one read at a time asks for a range of an object. The others would get the same keys again. */
+/* Only one read at a time asks for a range of a directory: the others would get the same names. */
 static void wish_unless_under_way(struct wisher *by, const struct kv_wish *w)
 {
 	const struct kv_leased_read *other;
@@ -72,7 +72,7 @@ static void wish_range(struct wisher *by, const struct txn_read *r, bool is_exac
 	(void)known_gap(&by->client->known, by->group, r->key, &gap);
 	if (gap.keys >= KEYS_MAX)
 		return;
-	if (is_exact)
+	if (is_exact || r->key.p[KV_OBJECT_SIZE] != FS_KIND_DENTRY)
 		kv_wish_encode(by->out, &w);
 	else
 		wish_unless_under_way(by, &w);

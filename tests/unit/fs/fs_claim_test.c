@@ -195,18 +195,14 @@ CLAIM_CASE(a_large_directory_is_fetched_once_and_only_if_that_pays)
 	CHECK_TRUE(p->fetched < 5000 && fsx_claiming.fetches < 100);
 }
 
-static void look_up_next(void *next)
+static void look_up(void *name)
 {
-	char name[16];
-
-	(void)snprintf(name, sizeof(name), "n%u", (*(unsigned *)next)++);
 	CHECK_OK(fsc_lookup(c, dir, name));
 }
 
 CLAIM_CASE(parallel_lookups_fetch_no_page_twice)
 {
 	struct fiber_group callers = {0};
-	unsigned next = 0;
 
 	for (unsigned i = 0; i < 500; i++)
 		fsc_file(c, dir, name_of(i), "");
@@ -214,7 +210,7 @@ CLAIM_CASE(parallel_lookups_fetch_no_page_twice)
 	touch_twice(dir);
 	m->x->delay_ns = NS_PER_MS;
 	for (unsigned i = 0; i < 32; i++)
-		CHECK_OK(fiber_group_start(&callers, m->x->fibers, look_up_next, &next));
+		CHECK_OK(fiber_group_start(&callers, m->x->fibers, look_up, "n1"));
 	fiber_group_join(&callers);
 	CHECK_TRUE(fs_is_claimed(c->fs, dir));
 	CHECK_TRUE(claim__place(c->fs->claims, fs__place(dir))->fetched < 1000);

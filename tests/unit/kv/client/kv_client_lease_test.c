@@ -382,13 +382,13 @@ static const char *begin_read(struct fiber_group *readers, char *words)
 	return nodes.wishes;
 }
 
-STORY(one_read_at_a_time_wishes_for_a_range_of_an_object)
+STORY(one_read_at_a_time_wishes_for_a_range_of_names)
 {
 	struct fiber_group readers = {0};
 
 	CHECK_STR_EQ(begin_read(&readers, "7Dx"), "7D..7E/32 7Dx");
 	CHECK_STR_EQ(begin_read(&readers, "7Dy"), "7Dy");
-	CHECK_STR_EQ(begin_read(&readers, "7I 7D..7E/3"), "7I");
+	CHECK_STR_EQ(begin_read(&readers, "7D..7E/3 7X..7Y/3"), "7X..7Y/1025");
 	CHECK_STR_EQ(begin_read(&readers, "8Dy"), "8D..8E/32 8Dy");
 	fiber_group_join(&readers);
 	run("7Dy");
@@ -498,7 +498,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(only_a_participant_that_could_wait_gets_a_waiver),
 	CHECK_TEST(malformed_facts_end_all_of_that_group),
 	CHECK_TEST(wishes_follow_the_reads),
-	CHECK_TEST(one_read_at_a_time_wishes_for_a_range_of_an_object),
+	CHECK_TEST(one_read_at_a_time_wishes_for_a_range_of_names),
 	CHECK_TEST(the_least_recently_used_objects_go),
 	CHECK_TEST(an_old_node_gets_plain_calls_for_a_while),
 	CHECK_TEST(a_client_that_ends_leaves_and_has_no_heir),

@@ -99,6 +99,7 @@ test_fewer_replicas_wait_for_the_choice() {
 test_both_choices_of_the_manual() {
 	for steps in '[1235]' '[1245]'; do
 		outvote
+		soon px nodes resume 3 # changes nothing, but fails until the controller has heard from the node
 		type_page recover/damaged-data 'Copies that differ' "$steps"
 		soon none_is_kept
 	done

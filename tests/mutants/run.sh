@@ -43,6 +43,7 @@ copy_tree() {
 	mkdir -p "$tree/tests" "$tree/build"
 	cp -a Makefile "${PRODUCT_FOLDERS[@]}" csi "$tree/"
 	cp -a tests/sim tests/check tests/lib tests/unit tests/scenario "$tree/tests/"
+	cp -a --parents tests/stores/*.state "$tree/" # compiled into mount_saved_test
 	if [ "$BUILD" = build ]; then
 		{ env -C build find "${PRODUCT_FOLDERS[@]}" tests/{sim,check,lib,unit,scenario} -name '*.[od]' -print0 2>/dev/null || true; } |
 			env -C build xargs -0r cp -a --parents -t "$tree/build"

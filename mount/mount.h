@@ -88,6 +88,8 @@ struct mount_config {
 struct mount;
 int mount_run(const struct mount_config *cfg, bool handle_signals,
 	      void (*ready)(void *ctx, struct mount *mt), void *ctx, struct msg *m);
+/* From `ready` on: what the user must know about this kernel, or NULL. Only the first server tells. */
+const char *mount_kernel_warning(const struct mount *mt);
 void mount_stop(struct mount *mt); /* any thread: unmounts, mount_run returns */
 /* From now on, a crash skips its core dump if that could wait for the mount. */
 void mount_die_at_faults(void);

@@ -238,7 +238,7 @@ bool mount__caller_keeps_setgid(void *ctx, uint32_t gid)
 	const char *status = caller_status(req, &text);
 	bool keeps = status_has_group(req, status, gid) || has_capability(req, status, CAP_FSETID);
 
-	if (mount__request()->mount->setxattr_ext &&
+	if (mount__request()->mount->features.setxattr_ext &&
 	    (!*status || fuse_req_ctx(req)->uid == FS_NO_ID ||
 	     (!keeps && !mount__ids_are_ours(mount__caller_pid(req)))))
 		keeps = !mount__request()->kills_setgid;

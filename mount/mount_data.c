@@ -34,13 +34,16 @@ static bool falloc_mode(int mode, unsigned *out)
 }
 
 /* The kernel raises its size to @end; 0: it does not. */
-static void changed(fs_ino ino, uint64_t end, const struct fs_writer *w)
+static void changed(fs_ino ino, uint64_t end, bool copied, const struct fs_writer *w)
 {
 	struct mount_pages *p = mount__pages_here(ino);
+	uint64_t append_min = p->inode->append_min;
 
 	if (mount__view())
 		mount__view_changed(mount__view(), ino, w);
 	mount__pages_changed(p, end);
+	if (copied && !p->mount->features.copy_raises_size)
+		p->inode->append_min = append_min;
 	(void)mount__pages_refresh(p->mount, p->inode->ino);
 }
 
@@ -69,7 +72,7 @@ void mount__fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t offset, of
 		mount__change_end(&c, stale);
 		if (c.pages)
 			mount__hole_clear(c.pages, hole, stale);
-		changed(ino, err || m & FS_FALLOC_KEEP_SIZE ? 0 : to, w);
+		changed(ino, err || m & FS_FALLOC_KEEP_SIZE ? 0 : to, false, w);
 	}
 	mount__reply_err(req, err);
 }
@@ -204,7 +207,7 @@ void mount__copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
 					    mount__file_of(fi_out), to.from, to.to - to.from, w,
 					    &copied);
 		mount__change_end(&c, to);
-		changed(ino_out, copied ? (uint64_t)off_out + copied : 0, w);
+		changed(ino_out, copied ? (uint64_t)off_out + copied : 0, true, w);
 	}
 	if (err)
 		mount__reply_err(req, err);

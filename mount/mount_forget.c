@@ -13,7 +13,7 @@
  *
  * Two ways to ask:
  *
- *   FUSE_NOTIFY_PRUNE     a list of inodes, from FUSE 7.45 (Linux 6.18) on
+ *   FUSE_NOTIFY_PRUNE     a list of inodes, from Linux 6.18 on
  *   a remount that        drops all names that are not in use, of whatever age. Needs CAP_SYS_ADMIN.
  *   changes nothing
  *
@@ -40,7 +40,6 @@
 #include "mount/mount_pins.h"
 
 #define NOTIFY_PRUNE	  9 /* FUSE_NOTIFY_PRUNE of <linux/fuse.h> */
-#define PRUNE_MINOR	  45u
 #define BATCH_MAX	  MOUNT_FORGET_MAX
 #define PAUSE_MIN_NS	  (10 * NS_PER_MS)
 #define PAUSE_MAX_NS	  (1 * NS_PER_S)
@@ -70,16 +69,15 @@ struct mount_forget {
 
 /* ---- on the thread ---- */
 
-static int prune_listed(const struct mount_forget *f)
+int mount__prune(int fuse_fd, const fs_ino *inos, uint32_t count)
 {
-	struct prune_message m = {.len = (uint32_t)(sizeof(m) + f->count * sizeof(f->list[0])),
+	struct prune_message m = {.len = (uint32_t)(sizeof(m) + count * sizeof(*inos)),
 				  .code = NOTIFY_PRUNE,
-				  .count = f->count};
+				  .count = count};
 	struct iovec v[2] = {{.iov_base = &m, .iov_len = sizeof(m)},
-			     {.iov_base = (void *)(uintptr_t)f->list,
-			      .iov_len = f->count * sizeof(f->list[0])}};
+			     {.iov_base = (void *)(uintptr_t)inos, .iov_len = count * sizeof(*inos)}};
 
-	return writev(fuse_session_fd(f->mount->session), v, 2) < 0 ? errno : 0;
+	return writev(fuse_fd, v, 2) < 0 ? errno : 0;
 }
 
 static int remount_unchanged(const struct mount_forget *f)
@@ -102,7 +100,8 @@ static void ask_kernel(void *ctx)
 {
 	struct mount_forget *f = ctx;
 
-	f->error = f->prune ? prune_listed(f) : remount_unchanged(f);
+	f->error = f->prune ? mount__prune(fuse_session_fd(f->mount->session), f->list, f->count)
+			    : remount_unchanged(f);
 }
 
 /* ---- on the loop ---- */
@@ -181,12 +180,12 @@ void mount__forget_these(struct mount_forget *f, const fs_ino *inos, uint32_t co
 	mount__inval_run(f->mount->pools[MOUNT_POOL_NOTICES], ask_kernel, asked, f);
 }
 
-void mount__forget_new(struct mount *mt, unsigned kernel_minor)
+void mount__forget_new(struct mount *mt)
 {
 	struct mount_forget *f = mem_must_alloc(sizeof(*f));
 
 	f->mount = mt;
-	f->prune = kernel_minor >= PRUNE_MINOR && !mt->cfg->options->no_prune;
+	f->prune = mt->features.prunes && !mt->cfg->options->no_prune;
 	f->pause.fire = pause_ends;
 	f->pause_ns = PAUSE_MIN_NS;
 	mt->forget = f;

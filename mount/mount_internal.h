@@ -14,6 +14,7 @@
 #include "kv/kv.h"
 #include "mount/cache/mount_answers.h"
 #include "mount/mount.h"
+#include "mount/mount_features.h"
 #include "net/loop.h"
 
 #define MOUNT_REQUESTS_PER_POLL 32u		/* then other events get their turn */
@@ -112,11 +113,8 @@ struct mount {
 	bool own_proc;	   /* see mount__proc_is_ours */
 	uint64_t device; /* st_dev, once mounted */
 	pid_t watchdog;	 /* not positive: none */
-	bool acl; /* the kernel checks access lists */
-	bool direct_mmap;    /* files that are read past the page cache can have shared mappings */
-	bool clears_padding; /* the kernel's write-back may zero a page beyond the file's size */
-	bool setxattr_ext;   /* SETXATTR says whether set-group-id has to go */
-	uint64_t init_flags; /* to be added to the next answer, which is the one to INIT */
+	bool is_first;	 /* this server has answered INIT */
+	struct mount_features features; /* from INIT on */
 	struct loop_poll *poll;
 	struct loop_async *stop_async;
 	struct loop_signal *signals[4];
@@ -339,7 +337,6 @@ void mount__removexattr(fuse_req_t req, fuse_ino_t ino, const char *name);
 
 /* ---- mount_init.c ---- */
 void mount__ops_init(void *userdata, struct fuse_conn_info *conn);
-void mount__init_share(struct mount *mt); /* after the first answer */
 void mount__init_again(struct mount *mt); /* a successor gives libfuse the first request */
 void mount__shorten_setxattr(struct mount_request *r); /* before libfuse reads any request */
 
@@ -489,7 +486,7 @@ uint32_t mount__inodes_oldest(struct mount_inodes *v, fs_ino *out, uint32_t max)
 /* ---- mount_forget.c: a limit on them ---- */
 
 struct mount_forget; /* NULL: none yet */
-void mount__forget_new(struct mount *mt, unsigned kernel_minor); /* at INIT */
+void mount__forget_new(struct mount *mt); /* at INIT */
 /* One more may have come. Never waits. */
 void mount__forget_check(struct mount_forget *f);
 void mount__forget_stop(struct mount_forget *f); /* takes NULL */

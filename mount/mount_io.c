@@ -34,7 +34,7 @@ static int refresh_pages(struct mount_pages *p)
  * write-back would undo a write. */
 static int write_back_range(struct mount_pages *p, uint64_t offset, size_t len)
 {
-	if (p->mount->direct_mmap || p->mappers == 0)
+	if (p->mount->features.direct_mmap || p->mappers == 0)
 		return 0;
 	mount__refresh_mark(p, (struct mount_range){offset, offset + len});
 	return refresh_pages(p);
@@ -124,7 +124,7 @@ void mount__read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 	if (mount__snapshot()) {
 		err = fs_read_noatime(f, (uint64_t)offset, size, &r.data);
 	} else if (cached) {
-		err = mt->direct_mmap ? 0 : mount__pages_write_back(p, mount__caller_pid(req));
+		err = mt->features.direct_mmap ? 0 : mount__pages_write_back(p, mount__caller_pid(req));
 		if (!err)
 			err = read_cached(f, (uint64_t)offset, size, atime, &r.data);
 	} else if (direct) {

@@ -28,6 +28,7 @@ enum mount_forget_state {
 	FORGET_REMOUNTS, /* it drops all unused names instead, and the pages of closed files */
 	FORGET_REFUSES,	 /* the last remount has failed */
 };
+int mount__prune(int fuse_fd, const fs_ino *inos, uint32_t count); /* may block; returns an errno */
 enum mount_forget_state mount__forget_state(const struct mount_forget *f);
 /* Asks the kernel to drop the unused names of these inodes. Not while it is busy; never waits. */
 void mount__forget_these(struct mount_forget *f, const fs_ino *inos, uint32_t count);

@@ -26,7 +26,7 @@ static bool is_acl(const char *name)
 /* A list that the kernel would not obey must not be kept: the tools then fall back to chmod. */
 static bool refused(fuse_req_t req, const char *name)
 {
-	if (!is_acl(name) || mount_of(req)->acl)
+	if (!is_acl(name) || mount_of(req)->features.acl)
 		return false;
 	mount__reply_err(req, ERR_UNSUPPORTED);
 	return true;

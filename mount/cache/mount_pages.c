@@ -329,7 +329,7 @@ static bool is_direct(const struct mount_pages *p, int flags)
 	if (mount__pages_in_view(p) ? only_writes && (p->readers == 0 || p->mappers > 0)
 				    : only_writes || flags & O_APPEND)
 		return true;
-	return p->mount->direct_mmap && flags & O_DIRECT;
+	return p->mount->features.direct_mmap && flags & O_DIRECT;
 }
 
 static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e, struct fs *fs,

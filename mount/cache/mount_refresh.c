@@ -110,7 +110,7 @@ static void grow(struct mount_pages *p, uint64_t size)
 {
 	uint64_t old = p->grows_from ? p->grows_from : p->inode->size_max;
 
-	p->padding = old < size && p->mappers > 0 && p->mount->clears_padding ? old : 0;
+	p->padding = old < size && p->mappers > 0 && p->mount->features.clears_padding ? old : 0;
 	mount__size_raise(p, size);
 	if (p->padding) {
 		(void)mount__copies_doubt_padding(p, old);

@@ -125,7 +125,7 @@ static struct slice without_padding(const struct mount_pages *p, uint64_t offset
 /* The copy gets the page's zeros, so that no later write-back takes them for stores. */
 static void note_padding(struct mount_pages *p, uint64_t size)
 {
-	if (!p->mount->clears_padding || !mount__copies_doubt_padding(p, size))
+	if (!p->mount->features.clears_padding || !mount__copies_doubt_padding(p, size))
 		return;
 	for (size_t at = 0, len = padding_len(size); at < len; at += COPY_SIZE)
 		mount__copies_update(p, size + at, slice_of(zeros, u64_min(COPY_SIZE, len - at)));
@@ -141,7 +141,7 @@ struct mount_range mount__hole_stale(const struct mount_pages *p, struct mount_r
 	uint64_t page = (uint64_t)getpagesize();
 	uint64_t from = u64_min(hole.from + padding_len(hole.from), hole.to);
 
-	if (!p || !p->mount->clears_padding)
+	if (!p || !p->mount->features.clears_padding)
 		return hole;
 	return (struct mount_range){from, u64_max(from, hole.to / page * page)};
 }

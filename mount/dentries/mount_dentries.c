@@ -1,16 +1,12 @@
 /* The parent and the name under which the kernel has each directory. */
 #include "mount/dentries/mount_dentries.h"
 
-#include <linux/fuse.h>
-
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "fs/names/by_number.h"
-#include "mount/handover/handover_state.h"
 
 #define KEY_SIZE	  (sizeof(fs_ino) + FS_NAME_MAX + 1)
-#define EXPIRE_ONLY_MINOR 38u /* of the protocol: Linux 6.2 */
 
 /* Returns the length of @key, or 0 if the name is too long. */
 static unsigned key_of(struct mount_name at, char key[KEY_SIZE])
@@ -141,11 +137,9 @@ bool mount__dentry_needs_sparing(struct mount *mt, struct mount_name at)
 	const struct mount_dentry *d = find_named(mt, at);
 	fs_ino ino = d ? d->ino : 0;
 	char name[FS_NAME_MAX + 1];
-	struct fuse_init_in init;
 	struct fs_attr a;
 
-	memcpy(&init, mt->state->head->init + sizeof(struct fuse_in_header), sizeof(init));
-	if (!d || init.minor >= EXPIRE_ONLY_MINOR)
+	if (!d || mt->features.expires_names)
 		return false;
 	memcpy(name, at.name, strlen(at.name) + 1); /* the view may note more names meanwhile */
 	return fs_lookup(mt->fs, at.parent, slice_str(name), &a) == 0 && a.ino == ino;

@@ -88,8 +88,8 @@ struct handover_head {
 	struct fs_trail trail; /* the sessions, and whether changes are unstored */
 
 	uint64_t init[HANDOVER_REQUEST_BYTES / sizeof(uint64_t)]; /* the request */
-	uint64_t capabilities; /* of its first answer: libfuse's FUSE_CAP_* */
-	uint64_t init_flags;   /* and the kernel's flags that libfuse 3.14 lacks */
+	uint64_t capabilities; /* libfuse's FUSE_CAP_POSIX_ACL, if the first answer had it */
+	uint64_t init_flags;   /* of that answer; 0.6.0 notes only those of SETXATTR and direct mmap */
 
 	uint64_t top;	     /* the inode that is the root */
 	uint64_t snapshot;   /* the id of -o snapshot */

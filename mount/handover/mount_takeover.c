@@ -35,7 +35,6 @@ void mount__share_identity(struct mount *mt)
 		head->observer |= HANDOVER_TREELESS;
 	memcpy(head->control_dir, mt->views->name, sizeof(head->control_dir));
 	head->saved_version = MOUNT_SAVED_VERSION;
-	mount__init_share(mt);
 	head->phase = HANDOVER_SERVING;
 }
 

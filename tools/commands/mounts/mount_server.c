@@ -56,9 +56,10 @@ static int open_keyring(struct mount_args *a, const char *dir, struct msg *m)
 
 static void on_serving(void *ctx, struct mount *mt)
 {
-	const struct mount_args *a = ctx;
+	struct mount_args *a = ctx;
 
-	(void)mt;
+	if (mount_kernel_warning(mt))
+		msg_add(&a->notice, "%s%s", a->notice.text[0] ? "; " : "", mount_kernel_warning(mt));
 	mount_args_leave_session(a);
 	anchor_link_serving(&to_anchor, a->notice.text);
 }

@@ -1,22 +1,22 @@
 #!/bin/bash
 # Stores that released versions left behind (tests/stores): each opens whole, with all that its own version
-# listed, can be written, and is clean. In a network namespace, for a store keeps its port.
+# listed, can be written, and is clean. Standbys and backups go on. In a network namespace, for a store keeps its port.
 if [ "${STORES_ALONE:-}" != 1 ]; then
 	STORES_ALONE=1 exec unshare -n bash "$0" "$@"
 fi
 ip link set lo up
-# shellcheck source=tests/system/lib/lib.sh
-. "$(dirname "$0")/../lib/lib.sh"
+# shellcheck source=tests/system/lib/mirror_lib.sh
+. "$(dirname "$0")/../lib/mirror_lib.sh"
 # shellcheck source=tests/system/lib/page_lib.sh
 . "$(dirname "$0")/../lib/page_lib.sh"
 stores=$(cd "$(dirname "$0")/../../stores" && pwd)
 # shellcheck source=tests/stores/tree.sh
 . "$stores/tree.sh"
 
-unpack() { tar -C "$T" -xJf "$stores/$1.tar.xz"; }
+unpack() { tar -C "${2:-$T}" -xJf "$stores/$1.tar.xz"; } # unpack NAME [DIR]
 up() { "$PAXFS" local up --data "$T/data" --mount "$MNT"; }
-same_tree() {
-	list_tree "$MNT" >"$T/list"
+same_tree() { # same_tree NAME [DIR]
+	list_tree "${2:-$MNT}" >"$T/list"
 	diff -u "$stores/$1.list" "$T/list"
 }
 # kinds_mended: what fsck --repair found, a word each
@@ -60,12 +60,13 @@ has_its_volume() { # as make_volume left it
 upgrades_from() { # upgrades_from LEVEL: of a stopped store
 	[ "$1" -ge 4 ] || [ ! -e "$T/data/n1/blocks" ] # the way back is open
 	up >"$T/said"
-	grep 'upgrade --finish' "$T/said"
+	[ "$1" = "$NEWEST_LEVEL" ] || grep 'upgrade --finish' "$T/said"
 	"$PAXFS" upgrade --endpoints "$(store_endpoints)" | grep "^level $1 is in force"
 	"$PAXFS" upgrade --finish --endpoints "$(store_endpoints)" | grep "^level $NEWEST_LEVEL is in force"
 }
 opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no others
 	unpack "$1"
+	[ "$3" -lt 6 ] || truncate -s 20 "$T/data/n1/node" # the release has left a copy
 	up
 	same_tree "$1"
 	[ "$(kinds_mended)" = "$2" ] || die "fsck found: $(cat "$T/fsck")"
@@ -97,4 +98,40 @@ test_level2() { opens_whole level2 '' 2; }
 test_level3() { opens_whole level3 '' 3; }
 test_level4() { opens_whole level4 '' 4; }
 test_level5() { opens_whole level5 '' 5; }
+test_level6() { opens_whole level6 '' 6; }
+
+site_from() { # site_from SITE NAME
+	[ ! -e "$T/$1" ] || site_down "$1"
+	rm -rf "${T:?}/$1"
+	mkdir "$T/$1"
+	unpack "$2" "$T/$1"
+	site_up "$1"
+}
+test_level6_standby_is_promoted() {
+	site_from b level6-standby
+	mirror_is b '.state == "standby" and .phase == "copying"'
+	seq 200000 | cmp - "$B/latest/docs/numbers"
+	at b mirror promote --force --yes
+	site_down b
+	site_up b
+	same_tree level6 "$B"
+	echo promoted >"$B/docs/new"
+	until_true 20 at b fsck
+}
+test_level6_standby_follows_on() {
+	site_from a level6
+	site_from b level6-standby
+	step -o json | jq -se '.[0].resumed and .[1].deleted > 0 and all(.compared | not)'
+	at b mirror verify
+}
+test_level6_backups_go_on() { # with the store of the last case
+	unpack level6-backups
+	printf third | dd of="$A/layers" bs=32K seek=3 conv=notrunc status=none
+	at a backup --dir "$T/backups" --blocks -o json | jq -e '.sequence == 3 and .stored_bytes == 32768'
+	"$PAXFS" backup --verify "$T/backups" -o json | jq -e '[.archives[].sequence] == [0, 1, 2, 3]'
+	at a restore "$T"/backups/*/*/002-* --into released
+	same_tree level6 "$A/released"
+	at a restore "$T/backups" --path layers --into continued
+	cmp "$A/layers" "$A/continued"
+}
 run_tests

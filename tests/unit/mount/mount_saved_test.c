@@ -18,13 +18,14 @@
 #include "tests/lib/check.h"
 #include "tests/lib/forked.h"
 
-__asm__(".pushsection .rodata\nstate1: .incbin \"tests/stores/mount1.state\"\nstate1_end:\n.popsection");
-extern const uint8_t state1[] __attribute__((visibility("hidden")));
-extern const uint8_t state1_end[] __attribute__((visibility("hidden")));
-__asm__(".pushsection .rodata\nstate050: .incbin \"tests/stores/mount-0.5.0.state\"\n"
-	"state050_end:\n.popsection");
-extern const uint8_t state050[] __attribute__((visibility("hidden")));
-extern const uint8_t state050_end[] __attribute__((visibility("hidden")));
+#define EMBED(name, file)                                                                          \
+	__asm__(".pushsection .rodata\n" #name ": .incbin \"tests/stores/" file "\"\n" #name       \
+		"_end:\n.popsection");                                                             \
+	extern const uint8_t name[] __attribute__((visibility("hidden")));                         \
+	extern const uint8_t name##_end[] __attribute__((visibility("hidden")))
+EMBED(state1, "mount1.state");
+EMBED(state050, "mount-0.5.0.state");
+EMBED(state060, "mount-0.6.0.state");
 
 static const struct mount_options options = {.data_cache_mib = 4, .txn_max = 1};
 static const struct mount_config cfg = {.options = &options};
@@ -32,12 +33,14 @@ static struct msg message;
 static struct mount mt;
 static struct buf saved;
 static struct slice fs_part;
+static const uint8_t *opened;
 
 static void open_state(const uint8_t *bytes, const uint8_t *end)
 {
 	int fd = memfd_create("state", MFD_CLOEXEC);
 	size_t size = (uintptr_t)end - (uintptr_t)bytes;
 
+	opened = bytes;
 	CHECK_U64_EQ(write(fd, bytes, size), size);
 	CHECK_OK(handover_state_open(fd, &mt.state, &message));
 	memset(&mt.state->head->lock, 0, sizeof(mt.state->head->lock)); /* it is the C library's */
@@ -54,6 +57,11 @@ static void setup(void)
 static void setup_0_5_0(void)
 {
 	open_state(state050, state050_end);
+}
+
+static void setup_0_6_0(void)
+{
+	open_state(state060, state060_end);
 }
 
 static void teardown(void)
@@ -122,7 +130,9 @@ static void check_contents(void *ctx)
 	waiter = TAILQ_FIRST(&mt.pause.parked);
 	CHECK(waiter->waited && mount__slot_request(&mt, waiter->slot)->opcode == FUSE_SETLKW);
 	p = mount__pages_of(&mt, mount__slot_request(&mt, waiter->slot)->nodeid);
-	CHECK(p->opens == 2 && p->mappers == 1 && !TAILQ_EMPTY(&p->answers) && p->fills.count > 0);
+	CHECK(p->opens == 2 && p->mappers == 1 && p->fills.count > 0);
+	/* 0.6.0 has dropped the answer, because its thread has opened another file since. */
+	CHECK(TAILQ_EMPTY(&p->answers) == (opened == state060));
 	CHECK(p->inode->filled && p->inode->lookups > 0 && p->inode->size_max == 8);
 	CHECK(strcmp(busy_find(&mt.calls->busy, p->ino)->name, "late") == 0);
 	copy = block_cache_get(&mt.copies, p->ino, 0, 0, &len);
@@ -136,6 +146,11 @@ static void version_1_loads(void)
 }
 
 static void the_state_of_0_5_0_loads(void)
+{
+	CHECK_OK(run(check_contents));
+}
+
+static void the_state_of_0_6_0_loads(void)
 {
 	CHECK_OK(run(check_contents));
 }
@@ -345,6 +360,7 @@ static void no_damage_crashes_the_loader(void)
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, version_1_loads),
 	CHECK_TEST_WITH(setup_0_5_0, teardown, the_state_of_0_5_0_loads),
+	CHECK_TEST_WITH(setup_0_6_0, teardown, the_state_of_0_6_0_loads),
 	CHECK_TEST_WITH(setup_0_5_0, teardown, a_successor_saves_all_that_it_has_loaded),
 	CHECK_TEST_WITH(setup_0_5_0, teardown, each_field_reaches_the_successor),
 	CHECK_TEST_WITH(setup_0_5_0, teardown, an_unreported_error_reaches_the_handles),

@@ -17,7 +17,7 @@ $(BUILD)/tests/system/programs/coherence: $(BUILD)/tests/system/programs/coheren
 $(BUILD)/tests/system/programs/spread_tables: $(BUILD)/tests/lib/kv_engine_tables.o
 
 # Released versions, built from this clone's history. Only the command stays: the Makefile would read their *.d files.
-RELEASES := e8a9d79 8326efc 564c833a 11f7e6d7 716af911
+RELEASES := e8a9d79 8326efc 564c833a 11f7e6d7 716af911 a3c23f6a
 .PHONY: releases
 releases: $(RELEASES:%=$(BUILD)/releases/%/paxfs) ## Build the released versions that tests run beside this one
 

@@ -80,7 +80,7 @@ test_released_mounts_read_change_and_delete() {
 	local release file
 	endpoints
 	need_releases
-	for release in "$LEVEL4" "$LEVEL5"; do
+	for release in "$LEVEL4" "$LEVEL5" "$LEVEL6"; do
 		upload "$MNT/shared" 4
 		spans_groups 2 "$MNT"/shared/*
 		PAXFS=$release second_mount

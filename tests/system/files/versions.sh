@@ -2,7 +2,7 @@
 # Nodes, mounts and commands of earlier releases beside those of this tree: the nodes are replaced one by one,
 # and back again, under load on a mount of each version. Then the upgrade is finished and the store closed.
 # Stores of a release grow. Runs the builds of `make releases`, unless OLD (level 1), LAST (level 2), LEVEL3,
-# LEVEL4 and LEVEL5 name binaries.
+# LEVEL4, LEVEL5 and LEVEL6 name binaries.
 # shellcheck source=tests/system/lib/space_lib.sh
 . "$(dirname "$0")/../lib/space_lib.sh"
 
@@ -526,7 +526,7 @@ test_releases_see_each_call_under_a_claim() {
 	endpoints
 	fsync_mount
 	mkdir -p "$T/mnt4"
-	for release in "$OLD" "$LAST" "$LEVEL3" "$LEVEL4" "$LEVEL5"; do
+	for release in "$OLD" "$LAST" "$LEVEL3" "$LEVEL4" "$LEVEL5" "$LEVEL6"; do
 		"$release" mount "$EP" "$T/mnt4"
 		for reader in mount command; do # a directory that was wanted is not claimed again so soon
 			dir=claimed$SRANDOM
@@ -754,16 +754,19 @@ test_level_5_programs_use_level_6() {
 	PAXFS=$LEVEL5 soon holds health '.status != "critical"'
 	all_agree
 }
-test_a_mount_of_level_5_is_taken_over_under_load() {
-	endpoints
+takes_over() { # takes_over BINARY: the mount at $MNT
 	exec 7>"$MNT/locked"
 	flock 7
-	px mount --upgrade "$MNT"
-	[ "/proc/$(server_of "$(mount_pid)")/exe" -ef "$PAXFS" ]
+	PAXFS=$1 px mount --upgrade "$MNT"
+	[ "/proc/$(server_of "$(mount_pid)")/exe" -ef "$1" ]
 	if flock -n "$MNT2/locked" true; then die "the lock is lost"; fi
 	echo held >&7
 	exec 7>&-
 	all_agree
+}
+test_a_mount_of_level_5_is_taken_over_under_load() {
+	endpoints
+	takes_over "$PAXFS"
 	users_stop "$MNT"
 	same_and_clean
 	"$LEVEL5" fsck
@@ -775,5 +778,55 @@ test_a_command_of_level_5_rescues_level_6() {
 	"$LEVEL5" rescue --dead 2,3 --yes
 	holds upgrade '.level == 6'
 	no_node_doubts_its_data
+}
+
+# ---- from the release of level 6 ----
+
+test_level_6_rolls_forth_and_back() {
+	afresh
+	PAXFS=$LEVEL6 store_up 3 2
+	MOUNT_OPTIONS=cache=fsync second_mount
+	head -c 1M /dev/urandom >"$T/random"
+	mkdir "$MNT/d"
+	users_start "$MNT" "$MNT2"
+	roll "$PAXFS" 1
+	holds health 'any(.findings[]; .trouble == "versions")'
+	for leader in 1 2; do
+		lead_all $leader
+		all_agree
+		px scrub --wait
+	done
+	roll "$PAXFS" 2 3
+	exits 0 'level 6 is in force' px upgrade
+	px groups add
+	px scrub --wait
+	kill_node 1 # the release must also read what a crash has left
+	"$LEVEL6" local up --data "$T/data"
+	soon all_serving
+	roll "$LEVEL6" 2 3
+	all_agree
+	"$LEVEL6" scrub --wait
+	no_node_doubts_its_data
+}
+test_level_6_programs_use_the_newest() {
+	endpoints
+	roll "$PAXFS" 1 2 3
+	exits 0 "level $NEWEST_LEVEL is in force" px upgrade --finish -t 60
+	[ "/proc/$(server_of "$(mount_pid)")/exe" -ef "$LEVEL6" ]
+	for command in status nodes groups shards access upgrade locks clients slow mirror 'scrub --wait' \
+		'snapshot create late' "backup $T/level6.tar"; do
+		# shellcheck disable=SC2086 # it has words
+		until_true 30 "$LEVEL6" $command
+	done
+	px backup --verify "$T/level6.tar"
+	PAXFS=$LEVEL6 no_node_doubts_its_data
+	all_agree
+}
+test_a_mount_of_level_6_is_taken_over_and_back_under_load() {
+	endpoints
+	for program in "$PAXFS" "$LEVEL6" "$PAXFS"; do takes_over "$program"; done
+	users_stop "$MNT"
+	same_and_clean
+	"$LEVEL6" fsck
 }
 run_tests

@@ -1,8 +1,9 @@
 #!/bin/bash
-# A mirror through the life of its stores: an upgraded source, `init` and `create`, and new keys.
+# A mirror through the life of its stores: an upgraded source, sites of two versions, `init` and `create`, and new keys.
 # shellcheck source=tests/system/lib/mirror_lib.sh
 . "$(dirname "$0")/../lib/mirror_lib.sh"
 RELEASED=$RELEASES_DIR/716af911/paxfs
+LEVEL6=${LEVEL6:-$RELEASES_DIR/a3c23f6a/paxfs}
 
 remove_sites() { sites_down && rm -rf "$T"/[abc]; }
 has_arrived() { [ "$(at b get file --at "$(latest_step)")" = "$1" ]; }
@@ -47,6 +48,30 @@ test_an_upgraded_source() {
 	at b umount "$A"
 	at a mirror follow --once --from "$(endpoints_of b)" -o json | jq -e '.compared | not'
 	at a mirror verify
+}
+
+# Each site runs its own version, also for its commands. The standby has a credential from 0.6.0.
+test_the_sites_are_upgraded_in_turn() {
+	remove_sites
+	PAXFS=$LEVEL6 sites_up
+	for site in a b; do PAXFS=$LEVEL6 at $site access close --yes; done
+	PAXFS=$LEVEL6 at a access grant mirror site-b | PAXFS=$LEVEL6 at b mirror follow --once
+	site_down b
+	site_up b
+	scatter old 3
+	at b mirror follow --once -o json | jq -e '.written > 0 and (.compared | not)'
+	standby_equals_source
+	PAXFS=$LEVEL6 at a mirror demote --force
+	at b mirror promote
+	at b access grant mirror site-a | PAXFS=$LEVEL6 at a mirror follow --once
+	at b put file new
+	PAXFS=$LEVEL6 at a mirror follow --once -o json | jq -e '.written > 0 and (.compared | not)'
+	PAXFS=$LEVEL6 at a mirror verify
+	site_down a
+	site_up a
+	at b mirror demote --force
+	at a mirror promote
+	[ "$(at a get file)" = new ]
 }
 
 # Blank nodes on the ports that a local store has just had.

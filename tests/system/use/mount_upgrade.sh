@@ -3,6 +3,7 @@
 #
 # UPGRADES        in each caching mode (50)
 # UPGRADE_INODES  that the kernel knows while the pause is measured (2000); 1,000 other files are open
+# LEVEL6          the program of 0.6.0 (that of `make releases`)
 # KEEP_STATE      a file that gets the saved state of a_late_successor (tests/stores/README.md)
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
@@ -11,6 +12,7 @@
 # shellcheck source=tests/system/lib/view_lib.sh
 . "$(dirname "$0")/../lib/view_lib.sh"
 
+LEVEL6=${LEVEL6:-$RELEASES_DIR/a3c23f6a/paxfs}
 declare -A workers
 leave() {
 	touch "$T/stop"
@@ -96,9 +98,9 @@ check_work() { # check_work DIR
 	is "$(sqlite3 "$1/db" 'pragma integrity_check')" ok
 	is "$(sqlite3 "$1/db" 'select count(*) from t')" $(($(rounds_of sqlite1) + $(rounds_of sqlite2)))
 }
-upgrades_under_work() { # upgrades_under_work NAME OPTIONS [COUNT]
-	local mount
-	remount "$2"
+upgrades_under_work() { # upgrades_under_work NAME OPTIONS [COUNT [PROGRAM]]: PROGRAM mounts, and takes every other turn
+	local mount turn programs=("${4:-$PAXFS}" "$PAXFS")
+	PAXFS=${programs[0]} remount "$2"
 	trap 'touch "$T/stop"' EXIT
 	player_start
 	hear ok open a "$MNT2/$1.lock"
@@ -108,7 +110,10 @@ upgrades_under_work() { # upgrades_under_work NAME OPTIONS [COUNT]
 		workers[waiter on $mount]=$!
 	done
 	begin_work "$1"
-	for _ in $(seq "${3:-${UPGRADES:-50}}"); do upgrade; done
+	for turn in $(seq "${3:-${UPGRADES:-50}}"); do
+		PAXFS=${programs[turn % 2]} upgrade
+		[ "/proc/$(server_of "$ANCHOR")/exe" -ef "${programs[turn % 2]}" ]
+	done
 	until_true 10 waiters_are 2 "$1.lock"
 	touch "$T/$1.unlocked"
 	hear ok close a
@@ -130,6 +135,9 @@ test_a_few() { upgrades_under_work few cache=fsync 3; }
 test_default() { upgrades_under_work default rw; }
 test_cache_close() { upgrades_under_work close cache=close; }
 test_cache_fsync() { upgrades_under_work fsync cache=fsync; }
+test_default_of_level_6() { upgrades_under_work default6 rw 5 "$LEVEL6"; }
+test_cache_close_of_level_6() { upgrades_under_work close6 cache=close 5 "$LEVEL6"; }
+test_cache_fsync_of_level_6() { upgrades_under_work fsync6 cache=fsync 5 "$LEVEL6"; }
 
 shows() { ask peek a ${#1} && [ "$got" = "ok $1" ]; }
 test_a_dirty_page_undoes_no_write() {

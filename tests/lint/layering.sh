@@ -53,6 +53,7 @@ declare -A may=(
 	[csi/mounts]='^base/|^csi/(mounts/)?[^/]*$|^mount/(handover/anchor(_protocol)?|mount_type|mount_watchdog)\.h$'
 	[csi/node]='^base/|^csi/(grpc/|mounts/|node/)?[^/]*$|^mount/mount(_row|_type)?\.h$'
 	[csi/controller]='^base/|^csi/(controller/)?[^/]*$'
+	[packaging]='^base/|^(observe/http|tools/backup/archive)_library\.h$'
 	[bench]='^(base|net|cell|wal|consensus|txn|kv|fs|mount|bench)/'
 	[tests]='/'
 	[tests/sim/world]='^(base|net|cell|wal|consensus|txn|kv|tests/sim/world)/|^tests/lib/cell_fault\.h$'
@@ -70,7 +71,7 @@ only_in=(
 	'^uv(\.h|/) ^(net|tests)/'
 	'^openssl/ ^(net|tests)/'
 	'^rocksdb/ ^(kv/engine/engine_rocks|tests/)'
-	'^archive(_entry)?\.h ^tools/backup/(pax_writer|compression)\.c'
+	'^archive(_entry)?\.h ^tools/backup/archive_library\.h'
 	'^fuse ^(mount|tests)/'
 	'^msgpack ^(base/codec\.c|tests/)'
 	'^CUnit/ ^tests/'
@@ -79,7 +80,7 @@ only_in=(
 	'^(protobuf-c/|csi\.pb-c) ^csi/(grpc|node)/'
 	'^curl/ ^csi/controller/'
 	'^microhttpd ^observe/http'
-	'^(pthread|threads|stdatomic|poll|signal|sys/(socket|epoll|mman|file|uio))\.?h? ^(base|net|cell|wal|kv|observe|mount|libpaxfs|tools|csi|bench|tests)/'
+	'^(pthread|threads|stdatomic|poll|signal|sys/(socket|epoll|mman|file|uio))\.?h? ^(base|net|cell|wal|kv|observe|mount|libpaxfs|tools|csi|packaging|bench|tests)/'
 )
 
 # FILE:LINE:<header> or FILE:LINE:"header"

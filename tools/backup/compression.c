@@ -1,6 +1,4 @@
 /* gzip and zstd around a whole archive, in frames that decompress on their own (README.md). */
-#include <archive.h>
-#include <archive_entry.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -9,6 +7,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "tools/backup/archive_files.h"
+#include "tools/backup/archive_library.h"
 #include "tools/backup/backup_internal.h"
 
 #define READ_SIZE   65536u
@@ -38,18 +37,9 @@ static const struct method {
 };
 static const struct method *const gzip = &methods[0], *const zstd = &methods[1];
 
-/* clang-format off */
-#define FUNCTIONS(X) \
-	X(write_new) X(write_add_filter_by_name) X(write_set_format_raw) X(write_set_bytes_per_block) \
-	X(write_open) X(write_header) X(write_data) X(write_close) X(free) X(error_string) \
-	X(entry_new) X(entry_free) X(entry_set_mode) X(read_new) X(read_support_filter_gzip) \
-	X(read_support_filter_zstd) X(read_support_format_raw) X(read_open) X(read_next_header) \
-	X(read_data)
-/* clang-format on */
-
 #define POINTER(name) __typeof__(&archive_##name)(name);
 struct compression {
-	FUNCTIONS(POINTER)
+	COMPRESSION_FUNCTIONS(POINTER)
 	struct archive *archive;
 	struct buf packed;
 	const struct method *method;
@@ -69,7 +59,7 @@ static int load(struct compression *c, struct msg *m)
 	int err = 0;
 
 #define FIND(name) pax__load((void *)&c->name, "archive_" #name, &err, m);
-	FUNCTIONS(FIND)
+	COMPRESSION_FUNCTIONS(FIND)
 	return err;
 }
 

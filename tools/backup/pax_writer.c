@@ -1,7 +1,5 @@
 /* Members of a pax archive, written by libarchive. It is loaded at first use: linking it, and the
  * libraries that it needs, would slow the start of every command. */
-#include <archive.h>
-#include <archive_entry.h>
 #include <dlfcn.h>
 #include <locale.h>
 #include <stdio.h>
@@ -11,6 +9,7 @@
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "tools/backup/archive_library.h"
 #include "tools/backup/backup_internal.h"
 
 #define ZEROS_SIZE (1u << 30) /* of address space: libarchive takes a hole as data, and skips it */
@@ -23,20 +22,9 @@
 #define AT_CHECKSUM 148u
 #define AT_TYPE	    156u
 
-/* clang-format off */
-#define FUNCTIONS(X) \
-	X(write_new) X(write_set_format_pax) X(write_set_options) X(write_set_bytes_per_block) \
-	X(write_open) X(write_header) X(write_data) X(write_close) X(write_free) X(error_string) \
-	X(entry_new) X(entry_clear) X(entry_free) X(entry_copy_pathname) X(entry_copy_hardlink) \
-	X(entry_copy_symlink) X(entry_set_mode) X(entry_set_uid) X(entry_set_gid) X(entry_set_rdev) \
-	X(entry_set_size) X(entry_set_mtime) X(entry_set_atime) X(entry_sparse_add_entry) \
-	X(entry_xattr_add_entry) X(entry_acl_add_entry) X(write_finish_entry) \
-	X(write_add_filter_gzip)
-/* clang-format on */
-
 #define POINTER(name) __typeof__(&archive_##name)(name);
 struct pax_writer {
-	FUNCTIONS(POINTER)
+	PAX_FUNCTIONS(POINTER)
 	struct archive *archive;
 	struct archive_entry *entry;
 	int (*write)(void *ctx, struct slice data, struct msg *m);
@@ -66,7 +54,7 @@ static int load(struct pax_writer *p, struct msg *m)
 	int err = 0;
 
 #define FIND(name) pax__load((void *)&p->name, "archive_" #name, &err, m);
-	FUNCTIONS(FIND)
+	PAX_FUNCTIONS(FIND)
 	return err;
 }
 

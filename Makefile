@@ -166,7 +166,7 @@ $(BUILD)/tests/%_test.o: CFLAGS += $(if $(findstring -fsanitize,$(SAN)),-Og -w,\
 $(TEST_BIN): $(BUILD)/%: $(BUILD)/%.o $(BUILD)/libtest.a $$(call libs_of,$$(call test_folder,$$*))
 	$(call LINK,$(TEST_LINKER) -lcunit)
 
--include csi/csi.mk packaging/kubernetes/kubernetes.mk
+-include csi/csi.mk packaging/kubernetes/kubernetes.mk packaging/dist/dist.mk
 
 # What a folder of tests adds: rules of its own, beside what they build.
 -include $(wildcard tests/*/*.mk)

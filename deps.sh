@@ -1,10 +1,10 @@
 #!/bin/bash
 # Installs the Debian packages that paxfs needs to be built, run and tested: those that are missing.
 #
-#   deps.sh [build|csi|all|full] [--check]
+#   deps.sh [build|dist|csi|all|full] [--check]
 #
-# build: without those for tests; csi: also those of the Kubernetes driver
-# full: also the servers that only `make test-full` runs; --check: only says which
+# build: without those for tests; dist: also those of `make dist`; csi: also those of the Kubernetes driver
+# full: also those that only `make test-full` needs; --check: only says which
 set -euo pipefail
 
 packages=(
@@ -15,6 +15,7 @@ packages=(
 	# run
 	fuse3
 )
+packages_dist=(g++ liblzma-dev libutf8proc-dev)
 packages_csi=(libnghttp2-dev libprotobuf-c-dev protobuf-c-compiler libcurl4-openssl-dev dpkg-dev mmdebstrap)
 packages_test=(
 	clang libclang-rt-dev clang-tidy cppcheck lintian tmux
@@ -22,17 +23,19 @@ packages_test=(
 	chromium chromium-driver libarchive-tools zstd systemd-container
 	curl prometheus e2fsprogs xfsprogs btrfs-progs time mkdocs
 )
-packages_full=(nfs-ganesha nfs-ganesha-vfs rpcbind libnfs-utils samba samba-vfs-modules smbclient postgresql)
+packages_full=(nfs-ganesha nfs-ganesha-vfs rpcbind libnfs-utils samba samba-vfs-modules smbclient postgresql
+	busybox-static)
 
 die() {
 	printf 'deps: %s\n' "$*" >&2
 	exit 1
 }
 
-[ "${1:-}" = build ] || packages+=("${packages_csi[@]}")
-[[ ${1:-} = @(build|csi) ]] || packages+=("${packages_test[@]}")
+[[ ${1:-} != @(dist|full) ]] || packages+=("${packages_dist[@]}")
+[[ ${1:-} = @(build|dist) ]] || packages+=("${packages_csi[@]}")
+[[ ${1:-} = @(build|dist|csi) ]] || packages+=("${packages_test[@]}")
 [ "${1:-}" != full ] || packages+=("${packages_full[@]}")
-case ${1:-} in build | csi | all | full) shift ;; esac
+case ${1:-} in build | dist | csi | all | full) shift ;; esac
 
 # msgpack-c 6 renamed its package. apt finds it by the old name too, but dpkg does not.
 is_installed() {

@@ -53,7 +53,7 @@ cut_power() {
 on() { # on MACHINE COMMAND...
 	local init
 	init=$(pgrep -xP "$(cat "$CGROUP/$1/supervisor/cgroup.procs")" systemd) || return
-	timeout 300 nsenter --all --target "$init" env -i PATH=/usr/sbin:/usr/bin HOME=/root bash -ec "cd; ${*:2}" 3>&-
+	timeout 300 nsenter --all --target "$init" env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin HOME=/root bash -ec "cd; ${*:2}" 3>&-
 }
 booted() { until_true 60 on "$1" systemctl is-active multi-user.target; }
 fails() { if "$@"; then die "succeeded: $*"; fi; }

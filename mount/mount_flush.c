@@ -202,7 +202,7 @@ void mount__flush_last(struct mount *mt)
 	lost = fs_flush_last(mt->fs, o->timeout_ns ? 1 : 0); /* no more time, or no limit */
 	mt->last_flush = false;
 	fs_stats_get(mt->fs, &mt->queue.seen);
-	if (mt->dropped)
+	if (mt->dropped || mt->late.lost > 0)
 		mt->err = msg_set(mt->msg, ERR_IO, "the mount has lost changes; see its log");
 	else if (lost > 0)
 		mt->err = msg_set(mt->msg, ERR_IO,

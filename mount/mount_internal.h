@@ -140,6 +140,7 @@ struct mount {
 		struct queue_socket *listener; /* one of them, or NULL */
 		struct env_timer tick;
 		struct fs_stats seen;
+		uint64_t steps; /* that the queue has made; only its changes count */
 		uint64_t shrank_ns;
 	} queue;
 	const struct mount_kernel *kernel;
@@ -166,6 +167,15 @@ struct mount {
 		bool no_handles;	/* this process may not open files by number */
 		struct mount_io_file io_files[MOUNT_IO_FILES];
 	} pages;
+	struct { /* mount_late.c */
+		uint64_t serial;   /* of the last request */
+		uint64_t forced;   /* pages written back, and releases: the kernel queues any number */
+		uint64_t finished; /* write-backs */
+		uint64_t lost;	   /* those that the mount's end has cut off */
+		int mappers;
+		int hold;     /* keeps the superblock while there are mappers; or -1 */
+		bool picking; /* a thread owns `hold` */
+	} late;
 	struct block_cache copies; /* mount_write_back.c */
 	struct mount_writer *writers; /* mount_write_call.c */
 	struct mount_calls *calls; /* mount_calls.h */
@@ -197,6 +207,7 @@ struct mount {
 	struct env_timer patience; /* with requests that were interrupted */
 	struct fiber *connecting; /* opens the store; NULL before and after */
 	struct fiber *starter; /* waits for INIT */
+	struct fiber_group settler; /* one, or none: after a signal, it waits for late write-backs */
 	struct fiber *drainer; /* ends the mount */
 	struct env_timer hurry; /* interrupts what the drainer waits for */
 	char *large[MOUNT_LARGE_BUFFERS];
@@ -221,6 +232,8 @@ struct mount_request {
 	uint32_t slot;	     /* of the shared state */
 	bool large;	     /* mem is one of the large buffers */
 	bool kills_setgid;   /* a SETXATTR, by the kernel's judgement of its caller */
+	uint64_t serial;	 /* this and the next: mount_late.c */
+	uint64_t writes_back;	 /* pages of this node; or 0 */
 	struct mount_view *view; /* NULL: the live tree */
 	struct mount_view_use use;
 	struct mount_answer *answer; /* in the record, during the operation; or NULL */
@@ -244,6 +257,11 @@ static inline struct mount_request *mount__request(void)
 static inline struct mount_view *mount__view(void)
 {
 	return mount__request()->view;
+}
+
+static inline bool mount__is_ending(const struct mount *mt)
+{
+	return mt->stopping || mt->settler.count > 0;
 }
 
 /* The kernel's node id of an inode of the live tree. */
@@ -287,6 +305,7 @@ int mount__queue_syncfs(const struct mount_request *r); /* returns an errno */
  * mount's type, and so finds the unmount helper. */
 bool mount__queue_statfs(const struct mount_request *r);
 void mount__queue_listen(struct mount *mt);
+void mount__queue_settle(struct mount *mt); /* from the settler */
 void mount__queue_ending(struct mount *mt); /* these three: from the drainer */
 void mount__queue_await_stall(struct mount *mt, uint64_t stall_ns); /* or an empty queue */
 void mount__queue_ended(struct mount *mt);

@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "base/u64.h"
+#include "mount/cache/mount_late.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_append.h"
@@ -273,6 +274,8 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 			mount__handles_note_error(mt, ino, err);
 		if (err)
 			mount__sync_keep_error(w.pages);
+		if (err && mt->stopping && mt->features.writes_late && !mount__view())
+			mount__late_lose(mt);
 	} else if (fi->lock_owner != 0) {
 		err = write_direct(&w);
 	} else {

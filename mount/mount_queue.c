@@ -4,6 +4,7 @@
 
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/cache/mount_late.h"
 #include "mount/mount_calls.h"
 #include "mount/queue_protocol.h"
 
@@ -16,6 +17,7 @@ struct queue_socket { /* the listener, or a command's connection */
 	struct mount *mount;
 	int fd;
 	struct loop_poll *poll;
+	struct mount_barrier barrier;
 	LIST_ENTRY(queue_socket) link;
 };
 
@@ -33,15 +35,16 @@ bool mount__queues(const struct mount *mt)
 static const struct fs_stats *look(struct mount *mt)
 {
 	struct fs_stats *s = &mt->queue.seen;
-	uint64_t before = s->batches + s->flushes;
+	uint64_t before = mt->queue.steps;
 
 	if (!mt->fs || mt->closing)
 		return s;
 	fs_stats_get(mt->fs, s);
-	if (s->batches + s->flushes == before)
+	mt->queue.steps = s->batches + s->flushes + (mt->settler.count > 0 ? mt->late.finished : 0);
+	if (mt->queue.steps == before)
 		return s;
 	mt->queue.shrank_ns = now_ns(mt);
-	if (mt->stopping && mt->cfg->shrinking)
+	if (mount__is_ending(mt) && mt->cfg->shrinking)
 		mt->cfg->shrinking();
 	return s;
 }
@@ -50,13 +53,23 @@ uint64_t mount__queue_lost(struct mount *mt)
 {
 	const struct fs_stats *s = look(mt);
 
-	return s->dropped_changes + s->lost_files;
+	return s->dropped_changes + s->lost_files + mt->late.lost;
 }
 
 /* ---- requests of the kernel ---- */
 
-/* Waits for the batches that exist now. It gives up when the caller is killed, or when the queue
- * has not shrunk for @stall_ns (0: no limit). */
+/* Pauses, unless the caller is killed, or @stall_ns (0: no limit) have passed since @from_ns. */
+static bool gives_up(const struct mount_request *r, uint64_t stall_ns, uint64_t from_ns)
+{
+	if (r->mount->stopping || mount__caller_is_killed(r) ||
+	    (stall_ns && now_ns(r->mount) - from_ns >= stall_ns))
+		return true;
+	fiber_interrupt_clear();
+	(void)fiber_sleep(LOOK_NS);
+	return false;
+}
+
+/* Waits for the batches that exist now. It gives up when the queue has not shrunk for @stall_ns. */
 static bool await_queue(const struct mount_request *r, uint64_t stall_ns)
 {
 	struct mount *mt = r->mount;
@@ -65,11 +78,25 @@ static bool await_queue(const struct mount_request *r, uint64_t stall_ns)
 	while (look(mt)->batch_done < last) {
 		if (mt->queue.shrank_ns > from_ns)
 			from_ns = mt->queue.shrank_ns;
-		if (mt->stopping || mount__caller_is_killed(r) ||
-		    (stall_ns && now_ns(mt) - from_ns >= stall_ns))
+		if (gives_up(r, stall_ns, from_ns))
 			return false;
-		fiber_interrupt_clear();
-		(void)fiber_sleep(LOOK_NS);
+	}
+	return true;
+}
+
+/* The same for late write-backs, which may add batches. */
+static bool await_pages(const struct mount_request *r, uint64_t stall_ns)
+{
+	struct mount *mt = r->mount;
+	struct mount_barrier all = {0};
+	uint64_t finished = mt->late.finished, from_ns = now_ns(mt);
+
+	while (!mount__late_passed(mt, &all)) {
+		if (finished != mt->late.finished)
+			from_ns = now_ns(mt);
+		finished = mt->late.finished;
+		if (gives_up(r, stall_ns, from_ns))
+			return false;
 	}
 	return true;
 }
@@ -89,6 +116,8 @@ static void prepare_unmount(const struct mount_request *r)
 	struct mount *mt = r->mount;
 	uint64_t end_ns;
 
+	if (!await_pages(r, mt->cfg->options->timeout_ns))
+		return;
 	fs_hurry(mt->fs);
 	if (!await_queue(r, mt->cfg->options->timeout_ns))
 		return;
@@ -102,7 +131,7 @@ bool mount__queue_statfs(const struct mount_request *r)
 	struct mount *mt = r->mount;
 	char name[MOUNT_CALLER_NAME];
 
-	if (!mount__queues(mt))
+	if (!mount__queues(mt) && !mount__late_pending(mt))
 		return false;
 	if (mount__caller_name(r, name)) {
 		if (strcmp(name, "umount") != 0)
@@ -110,9 +139,10 @@ bool mount__queue_statfs(const struct mount_request *r)
 		prepare_unmount(r);
 		return true;
 	}
-	if (!mt->root.old && look(mt)->batch_done < mt->queue.seen.batch_last) {
+	if (!mt->root.old &&
+	    (look(mt)->batch_done < mt->queue.seen.batch_last || mount__late_pending(mt))) {
 		fs_statfs_ask(mt->fs); /* both waits run together */
-		(void)await_queue(r, STATFS_NS);
+		(void)(await_pages(r, STATFS_NS) && await_queue(r, STATFS_NS));
 	}
 	return false;
 }
@@ -127,7 +157,9 @@ static bool send_status(const struct queue_socket *q, enum queue_state state)
 				      .bytes = s->queued_bytes + s->pending_bytes,
 				      .batch_last = s->batch_last,
 				      .batch_done = s->batch_done,
-				      .lost = mount__queue_lost(mt)};
+				      .lost = mount__queue_lost(mt),
+				      .written_back = mt->late.finished,
+				      .is_settling = mt->settler.count > 0};
 
 	if (state == QUEUE_ENDING)
 		status.stalled_ns = now_ns(mt) - mt->queue.shrank_ns;
@@ -156,6 +188,13 @@ static struct queue_socket *socket_new(struct mount *mt, int fd, void (*readable
 	return NULL;
 }
 
+static enum queue_state state_for(struct queue_socket *q)
+{
+	if (mount__is_ending(q->mount))
+		return QUEUE_ENDING;
+	return mount__late_passed(q->mount, &q->barrier) ? QUEUE_SERVING : QUEUE_WRITING_BACK;
+}
+
 static void on_question(void *ctx)
 {
 	struct queue_socket *q = ctx;
@@ -164,7 +203,7 @@ static void on_question(void *ctx)
 
 	if (n < 0 && errno == EAGAIN)
 		return;
-	if (n <= 0 || !send_status(q, q->mount->stopping ? QUEUE_ENDING : QUEUE_SERVING))
+	if (n <= 0 || !send_status(q, state_for(q)))
 		socket_free(q);
 }
 
@@ -190,7 +229,8 @@ static void on_connection(void *ctx)
 
 void mount__queue_listen(struct mount *mt)
 {
-	struct queue_name name = {mt->device, now_ns(mt), mount__queues(mt)};
+	unsigned late = mt->features.writes_late ? QUEUES_PAGES : 0;
+	struct queue_name name = {mt->device, now_ns(mt), late | (mount__queues(mt) ? QUEUES_CALLS : 0)};
 	struct sockaddr_un address;
 	socklen_t len = queue_address(&name, &address);
 	int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
@@ -220,6 +260,13 @@ void mount__queue_ending(struct mount *mt)
 	mt->queue.shrank_ns = now_ns(mt);
 	mt->queue.tick.fire = tick;
 	tick(&mt->queue.tick);
+}
+
+void mount__queue_settle(struct mount *mt)
+{
+	log_info("storing changes of mapped files; a second signal drops them");
+	mount__queue_ending(mt);
+	(void)mount__late_wait(mt, 0, mt->cfg->options->timeout_ns);
 }
 
 void mount__queue_await_stall(struct mount *mt, uint64_t stall_ns)

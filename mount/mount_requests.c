@@ -13,6 +13,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "mount/cache/mount_late.h"
 #include "mount/dentries/mount_dentries.h"
 #include "mount/handover/mount_pause.h"
 #include "mount/handover/mount_takeover.h"
@@ -167,6 +168,7 @@ static void request_done(struct mount_request *r)
 		give_large(mt, r->buf.mem);
 	else
 		mem_free(r->buf.mem);
+	mount__late_end(r);
 	mount__slot_free(mt, r->slot);
 	TAILQ_REMOVE(&mt->requests, r, link);
 	mem_free(r);
@@ -229,6 +231,7 @@ void mount__request_start(struct mount_request *r)
 
 	TAILQ_INSERT_TAIL(&mt->requests, r, link);
 	mt->request_count++;
+	mount__late_begin(r);
 	if (fiber_start(loop_fibers(mt->loop), request_main, r) != 0)
 		logger_die("out of memory for a request");
 }

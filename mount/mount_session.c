@@ -21,6 +21,7 @@
 #include "base/heap.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "mount/cache/mount_late.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/dentries/mount_dentries.h"
 #include "mount/fence/mount_fence.h"
@@ -42,18 +43,24 @@
 
 /* Leaving takes only so long when the store does not answer: what is left is for fsck to find. A call
  * may use an interrupt up and go on, so they repeat. */
-static void hurry(struct env_timer *t)
+static void interrupt_requests(struct mount *mt, bool spares_write_backs)
 {
-	struct mount *mt = container_of(t, struct mount, hurry);
 	struct env *env = loop_env(mt->loop);
 	struct mount_request *r;
 
 	TAILQ_FOREACH(r, &mt->requests, link)
-		if (r->fiber)
+		if (r->fiber && !(spares_write_backs && r->writes_back))
 			fiber_interrupt(r->fiber);
+	env_timer_set(env, &mt->hurry, env_mono_ns(env) + MOUNT_LEAVE_NS);
+}
+
+static void hurry(struct env_timer *t)
+{
+	struct mount *mt = container_of(t, struct mount, hurry);
+
+	interrupt_requests(mt, false);
 	if (mt->closing)
 		fiber_interrupt(mt->drainer);
-	env_timer_set(env, t, env_mono_ns(env) + MOUNT_LEAVE_NS);
 }
 
 static void close_fs(struct mount *mt)
@@ -75,7 +82,8 @@ static void drain_main(void *arg)
 	mount__queue_ending(mt);
 	mount__pause_cancel(mt);
 	mt->hurry.fire = hurry;
-	hurry(&mt->hurry);
+	interrupt_requests(mt, true);
+	fiber_group_join(&mt->settler);
 	while (mt->request_count > 0)
 		fiber_cond_wait_uninterruptible(&mt->drained);
 	env_timer_cancel(loop_env(mt->loop), &mt->hurry);
@@ -101,6 +109,7 @@ void mount__begin_stop(struct mount *mt)
 	if (mt->stopping)
 		return;
 	mt->stopping = true;
+	mount__late_stop(mt);
 	env_timer_cancel(loop_env(mt->loop), &mt->patience);
 	env_timer_cancel(loop_env(mt->loop), &mt->trim);
 	mount__forget_stop(mt->forget);
@@ -113,22 +122,40 @@ void mount__begin_stop(struct mount *mt)
 		loop_stop(mt->loop);
 }
 
+static void unmount_and_stop(struct mount *mt)
+{
+	log_info("unmounting " LOG_NAME, mt->cfg->mountpoint);
+	mount__unmount(mt);
+	mount__begin_stop(mt);
+}
+
+static void settle_main(void *arg)
+{
+	struct mount *mt = arg;
+
+	mount__queue_settle(mt);
+	if (!mt->stopping)
+		unmount_and_stop(mt);
+}
+
 static void on_stop(void *ctx)
 {
 	struct mount *mt = ctx;
 
 	if (mt->last_flush && mt->asked_to_stop) /* the first request may follow a forced umount */
 		fiber_interrupt(mt->drainer);
+	if (mt->asked_to_stop)
+		fiber_group_interrupt(&mt->settler);
 	mt->asked_to_stop = true;
-	if (mt->stopping)
+	if (mount__is_ending(mt))
 		return;
 	if (mt->connecting)
 		fiber_interrupt(mt->connecting);
 	if (!mt->mounted) /* start_main() ends it; it may not have begun yet */
 		return;
-	log_info("unmounting " LOG_NAME, mt->cfg->mountpoint);
-	mount__unmount(mt);
-	mount__begin_stop(mt);
+	if (!mount__late_pending(mt) ||
+	    fiber_group_start(&mt->settler, loop_fibers(mt->loop), settle_main, mt) != 0)
+		unmount_and_stop(mt);
 }
 
 static void on_signal(void *ctx, int signum)
@@ -136,10 +163,10 @@ static void on_signal(void *ctx, int signum)
 	struct mount *mt = ctx;
 
 	/* A hangup counts as neither signal: a session that ends sends it along with SIGTERM. */
-	if (signum == SIGHUP ? mt->stopping : anchor_link_is_echo(mt->cfg->anchor))
+	if (signum == SIGHUP ? mount__is_ending(mt) : anchor_link_is_echo(mt->cfg->anchor))
 		return;
 	on_stop(mt);
-	if (signum == SIGHUP && mt->stopping)
+	if (signum == SIGHUP && mount__is_ending(mt))
 		mt->asked_to_stop = false;
 }
 
@@ -439,6 +466,7 @@ int mount_run(const struct mount_config *cfg, bool handle_signals,
 	mt->ready = ready;
 	mt->ready_ctx = ctx;
 	mt->msg = m;
+	mt->late.hold = -1;
 	mt->own_proc = mount__proc_is_ours();
 	mt->inodes = mount__inodes_new();
 	mount__requests_init(mt);

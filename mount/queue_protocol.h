@@ -12,15 +12,20 @@
 #include <sys/un.h>
 
 /* The socket's name has three numbers: the mount's st_dev; its start on the monotonic clock,
- * because a new mount may reuse the st_dev of an ending one; and 1 if it queues changes. */
+ * because a new mount may reuse the st_dev of an ending one; and what it may queue. */
 #define QUEUE_SOCKET "paxfs-mount/%llu/%llu/%u"
+
+#define QUEUES_CALLS 1u /* cache=fsync or cache=close */
+#define QUEUES_PAGES 2u /* its kernel writes mapped pages back late */
 
 struct queue_name {
 	unsigned long long device, started_ns;
 	unsigned queues;
 };
 
-enum queue_state { QUEUE_SERVING, QUEUE_ENDING, QUEUE_ENDED };
+/* A serving mount says QUEUE_WRITING_BACK until it has taken the pages that the kernel had queued at
+ * the first question. After QUEUE_SERVING, the next question counts as the first. */
+enum queue_state { QUEUE_SERVING, QUEUE_ENDING, QUEUE_ENDED, QUEUE_WRITING_BACK };
 
 struct queue_status { /* later versions may append fields */
 	uint64_t state;
@@ -28,6 +33,8 @@ struct queue_status { /* later versions may append fields */
 	uint64_t batch_last, batch_done; /* as in fs_stats */
 	uint64_t lost;			 /* changes, since the mount began */
 	uint64_t stalled_ns;		 /* since an ending mount's queue last shrank */
+	uint64_t written_back;		 /* requests with mapped pages, since the server began */
+	uint64_t is_settling;		 /* the ending mount still waits for such requests */
 };
 
 static inline socklen_t queue_address(const struct queue_name *n, struct sockaddr_un *out)

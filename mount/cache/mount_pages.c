@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "mount/cache/mount_late.h"
 #include "mount/handover/handover_state.h"
 #include "mount/mount_append.h"
 #include "mount/views/mount_views.h"
@@ -108,8 +109,29 @@ struct mount_pages *mount__pages_here(fs_ino ino)
 	return mount__pages_of(mount__request()->mount, mount__node_id(ino));
 }
 
+/* The page at `tail` goes if a file of @size reaches beyond it (PAGES.md, rule 10). */
+static void drop_tail(struct mount_pages *p, uint64_t size)
+{
+	if (p->tail == 0 || size <= p->tail)
+		return;
+	mount__refresh_mark(p, (struct mount_range){p->tail, p->tail + 1});
+	p->tail = 0;
+	(void)mount__refresh_ask(p);
+}
+
+void mount__pages_wrote_back(struct mount_pages *p, uint64_t end)
+{
+	if (!p->mount->features.writes_late || end % (uint64_t)getpagesize() == 0)
+		return;
+	if (p->tail != end)
+		drop_tail(p, UINT64_MAX);
+	p->tail = end;
+	drop_tail(p, p->inode->size_max);
+}
+
 void mount__pages_changed(struct mount_pages *p, uint64_t end)
 {
+	drop_tail(p, end);
 	p->changed = ++p->mount->pages.changes;
 	p->inode->size_max = u64_max(p->inode->size_max, end);
 	p->inode->append_min = u64_max(p->inode->append_min, end);
@@ -355,12 +377,18 @@ static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e, st
 	return p;
 }
 
+static void count_mappers(struct mount_pages *p, int change)
+{
+	p->mappers += (uint32_t)change;
+	mount__late_count_mappers(p->mount, change);
+}
+
 static void begin_reading(struct mount_pages *p, const struct fuse_file_info *fi)
 {
 	bool writes = (fi->flags & O_ACCMODE) != O_RDONLY;
 
 	p->readers++;
-	p->mappers += writes;
+	count_mappers(p, writes);
 	p->reads_pages |= !fi->direct_io;
 	if (writes && p->inode->uncopied)
 		mount__refresh_mark(p, MOUNT_WHOLE_FILE);
@@ -426,7 +454,10 @@ void mount__pages_close(fs_ino ino, const struct fuse_file_info *fi)
 	int mode = fi->flags & O_ACCMODE;
 
 	CHECK(p && p->opens > 0);
-	p->mappers -= mode != O_WRONLY && mode != O_RDONLY;
+	if (mode != O_WRONLY && mode != O_RDONLY)
+		count_mappers(p, -1);
+	if (p->mappers == 0)
+		drop_tail(p, UINT64_MAX);
 	if (mode != O_WRONLY && --p->readers == 0)
 		mount__keep_end(p);
 	p->opens--;
@@ -481,7 +512,9 @@ void mount__pages_reopen(struct mount *mt, fs_ino ino, int flags)
 				     &(struct fs_attr){.ino = ino, .data_version = e->version});
 	e->pages->opens++;
 	e->pages->readers += reads;
-	e->pages->mappers += reads && (flags & O_ACCMODE) != O_RDONLY;
+	count_mappers(e->pages, reads && (flags & O_ACCMODE) != O_RDONLY);
+	if (e->pages->mappers > 0) /* the saved state does not tell */
+		mount__pages_wrote_back(e->pages, e->size_max);
 	e->pages->reads_pages |= !is_direct(e->pages, flags);
 }
 
@@ -550,12 +583,14 @@ void mount__pages_stop(struct mount *mt, const struct fs *fs)
 		if (p->fs != fs)
 			continue;
 		p->opens = 0;
+		count_mappers(p, -(int)p->mappers);
 		mount__pages_settle(p);
 	}
 }
 
 void mount__pages_release(struct mount *mt)
 {
+	mount__late_release(mt);
 	mount__keep_free(mt);
 	mount__write_call_release(mt);
 	mount__threads_release(mt);

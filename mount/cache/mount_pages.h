@@ -42,6 +42,7 @@ struct mount_pages {
 	bool showed_capability;		  /* to a writer, which will remove it */
 	uint32_t outsider;		  /* mount_caller.c: a user who is not in the group; or 0 */
 	uint64_t changed;		  /* mount.pages.changes after its last change here */
+	uint64_t tail;			  /* its page may be clean, with stores from here on; or 0 */
 	uint64_t resizes;		  /* answers that set the kernel's size */
 	struct env_timer imposed;	  /* runs for a moment after each of them */
 	TAILQ_HEAD(, mount_transfer) transfers;
@@ -155,6 +156,7 @@ void mount__pages_settle(struct mount_pages *p); /* frees it if nothing uses it 
 
 /* This mount may have changed the file, and the kernel will raise its size to @end. */
 void mount__pages_changed(struct mount_pages *p, uint64_t end);
+void mount__pages_wrote_back(struct mount_pages *p, uint64_t end); /* the kernel has, up to there */
 void mount__pages_may_shrink(struct mount_inode *e, uint64_t size); /* the kernel may take @size */
 /* Before the answer to SETATTR, LINK or CREATE, which the kernel always takes. Unless it @truncates,
  * this waits, and puts the kernel's own size into @a. */

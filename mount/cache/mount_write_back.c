@@ -141,7 +141,7 @@ struct mount_range mount__hole_stale(const struct mount_pages *p, struct mount_r
 	uint64_t page = (uint64_t)getpagesize();
 	uint64_t from = u64_min(hole.from + padding_len(hole.from), hole.to);
 
-	if (!p || !p->mount->features.clears_padding)
+	if (!p || p->mount->features.writes_late)
 		return hole;
 	return (struct mount_range){from, u64_max(from, hole.to / page * page)};
 }
@@ -272,6 +272,7 @@ int mount__write_back(struct mount_pages *p, struct fs_file *f, uint64_t offset,
 
 	if (p->done < p->discards)
 		return ERR_LOCK_LOST;
+	mount__pages_wrote_back(p, offset + data.len);
 	data = without_padding(p, offset, data);
 	note_padding(p, offset + data.len);
 	scattered = is_scattered(p, offset, data);

@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/u64.h"
+#include "mount/cache/mount_late.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/dentries/mount_dentries.h"
 #include "mount/handover/anchor_link.h"
@@ -173,8 +174,11 @@ static void run_round(struct mount *mt, struct rounds *r)
 static int drain(struct mount *mt, bool hurries, struct msg *m)
 {
 	struct fs_stats first, s;
+	int err = hurries ? 0 : mount__late_wait(mt, 0, GIVE_UP_NS);
 	uint64_t stored = 0, stored_ns = now_ns(mt);
 
+	if (err)
+		return msg_set(m, err, "the store takes no changes of mapped files: see `paxfs status`");
 	fs_stats_get(mt->fs, &first);
 	do {
 		if (hurries)
@@ -363,7 +367,7 @@ void mount__pause_begin(void *mount, bool force)
 	struct mount *mt = mount;
 
 	mt->pause.force = force;
-	if (mt->stopping)
+	if (mount__is_ending(mt))
 		anchor_link_refuse(mt->cfg->anchor, "the mount is ending");
 	else if (!mt->mounted)
 		anchor_link_refuse(mt->cfg->anchor, "the mount waits for the store");

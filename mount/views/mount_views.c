@@ -17,6 +17,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "mount/mount_ids.h"
+#include "mount/cache/mount_late.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/handover/handover_state.h"
 
@@ -313,8 +314,8 @@ int mount__view_validate(struct mount_view *v, const struct fs_view_report *r, s
 /* A mapping keeps its file open until its dirty pages are written back. */
 static int await_writers(struct mount_view *v)
 {
+	int err = stats_of(v).writers > 0 ? mount__late_wait(v->mount, 0, RELEASE_NS) : 0;
 	uint64_t end_ns = now_ns(v->mount) + RELEASE_NS;
-	int err = 0;
 
 	while (stats_of(v).writers > 0 && !err)
 		err = fiber_cond_wait(&v->use_ended, end_ns);

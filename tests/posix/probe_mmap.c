@@ -95,6 +95,32 @@ static void zeros_behind_the_end(void)
 	zeros("f", 3, 2);
 }
 
+/* Each way to make a file longer, after a store behind its end has been written back. */
+static void zeros_behind_the_end_of_any_growth(void)
+{
+	for (int way = 0; way < 5; way++) {
+		int fd = file("f", "abc"), writer = open("f", O_WRONLY);
+		char *p = mapped(fd, 4096, PROT_READ | PROT_WRITE, MAP_SHARED), here = '?';
+
+		p[3] = 'x';
+		DOES(msync(p, 4096, MS_SYNC));
+		if (way == 0)
+			DOES(pwrite(fd, "z", 1, 100));
+		else if (way == 1)
+			DOES(pwrite(fd, "z", 1, 10000));
+		else if (way == 2)
+			DOES(pwrite(writer, "z", 1, 10000));
+		else if (way == 3)
+			DOES(fallocate(fd, 0, 0, 10000));
+		else
+			DOES(munmap(p, 4096) | close(fd) | ftruncate(writer, 100));
+		WANT_EQ(pread(open("f", O_RDONLY), &here, 1, 3), 1);
+		WANT_EQ(here, 0);
+		zeros("f", 3, 2);
+		DOES(unlink("f"));
+	}
+}
+
 static void grows_with_the_file(void)
 {
 	int fd = file("f", "");
@@ -309,6 +335,7 @@ static const struct probe_case cases[] = {
 	OK(private_is_not),
 	OK(what_others_wrote),
 	OK(zeros_behind_the_end),
+	OK(zeros_behind_the_end_of_any_growth),
 	OK(grows_with_the_file),
 	OK(mtime_moves),
 	OK(without_a_name),

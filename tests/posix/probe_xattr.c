@@ -1,4 +1,5 @@
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/xattr.h>
 
 #include "tests/posix/probe.h"
@@ -117,6 +118,18 @@ static void trusted_is_root_s(void)
 	WANT_ERRNO(getxattr(see("f"), "trusted.a", b, sizeof(b)), ENODATA);
 	WANT_ERRNO(setxattr(see("f"), "trusted.a", "x", 1, 0), EPERM);
 	WANT_ERRNO(removexattr(see("f"), "trusted.a"), EPERM);
+}
+
+/* Before Linux 6.10, the security module bpf switches this check off, on all file systems. */
+static void security_is_root_s(void)
+{
+	int memory = memfd_create("f", 0);
+
+	touch("f");
+	DOES(chown("f", 1000, 1000));
+	become(1000, 1000);
+	if (fsetxattr(memory, "security.a", "x", 1, 0) == 0)
+		probe_skip("this kernel lets users set security.* on tmpfs, too");
 	WANT_ERRNO(setxattr(see("f"), "security.a", "x", 1, 0), EPERM);
 }
 
@@ -240,6 +253,7 @@ static const struct probe_case cases[] = {
 	OK_HERE(of_65536_bytes),
 	OK(moves_ctime_only),
 	OK(trusted_is_root_s),
+	OK(security_is_root_s),
 	OK(go_with_the_file),
 	FAILS(there_already, EEXIST),
 	FAILS(not_there_yet, ENODATA),

@@ -16,6 +16,7 @@
 #define LOOK_MS	   10
 #define QUIET_NS   NS_PER_S /* a shorter wait shows no progress */
 #define DISCARD_NS (10 * NS_PER_S)
+#define SNAPSHOT_NS (5 * NS_PER_S) /* a stalled mount, perhaps of another store, delays one so long */
 
 /* The pid of a local store's mount is that of its anchor, which leads the server's session. */
 static bool belongs_to(pid_t server, pid_t mount)
@@ -92,17 +93,20 @@ void queue_watch_free(struct queue_watch *list)
 
 static void take_status(struct queue_watch *w, const struct queue_status *s)
 {
+	bool has_pages = s->state != QUEUE_WRITING_BACK && !s->is_settling;
+
 	if (!w->heard)
 		w->batch = s->batch_last;
 	if (s->state == QUEUE_ENDING)
 		w->shrank_ns = mono_clock_ns() - u64_min(s->stalled_ns, mono_clock_ns());
-	else if (s->batch_done > w->status.batch_done || s->bytes < w->status.bytes)
+	else if (s->batch_done > w->status.batch_done || s->bytes < w->status.bytes ||
+		 (s->state == QUEUE_WRITING_BACK && s->written_back > w->status.written_back))
 		w->shrank_ns = mono_clock_ns();
 	w->status = *s;
-	w->heard = true;
+	w->heard |= has_pages;
 	w->asked = false;
-	w->done =
-		s->state == QUEUE_ENDED || (s->state == QUEUE_SERVING && s->batch_done >= w->batch);
+	w->done = s->state == QUEUE_ENDED || (w->only_pages && has_pages) ||
+		  (s->state == QUEUE_SERVING && s->batch_done >= w->batch);
 }
 
 /* A mount that ends with an unread question causes one ECONNRESET, before its last status. */
@@ -137,18 +141,21 @@ static struct queue_outcome ask_all(struct queue_watch *list, uint64_t *shrank_n
 			continue;
 		o.stalled = true;
 		o.bytes += w->status.bytes;
+		o.writes_back |= w->status.state == QUEUE_WRITING_BACK || w->status.is_settling;
 		*shrank_ns = u64_max(*shrank_ns, w->shrank_ns);
 	}
 	return o;
 }
 
-static void show(struct progress_line *line, uint64_t bytes, uint64_t stalled_ns)
+static void show(struct progress_line *line, const struct queue_outcome *o, uint64_t stalled_ns)
 {
 	struct msg text = {"waiting for the mount's process"};
 	char size[16];
 
-	status_size(size, bytes);
-	if (bytes > 0)
+	status_size(size, o->bytes);
+	if (o->writes_back)
+		msg_set(&text, 0, "storing changes of mapped files");
+	else if (o->bytes > 0)
 		msg_set(&text, 0, "storing changes: %s left", size);
 	if (stalled_ns >= 3 * NS_PER_S)
 		msg_add(&text, "; no progress for %llu s",
@@ -156,14 +163,16 @@ static void show(struct progress_line *line, uint64_t bytes, uint64_t stalled_ns
 	progress_line_show(line, &text, mono_clock_ns());
 }
 
-struct queue_outcome queue_watch_wait(struct queue_watch *list, uint64_t stall_ns)
+static struct queue_outcome await(struct queue_watch *list, bool only_pages, uint64_t stall_ns)
 {
 	struct progress_line line = {0};
 	uint64_t begin_ns = mono_clock_ns(), shrank_ns;
 	struct queue_outcome o;
 
 	for (struct queue_watch *w = list; w; w = w->next) {
-		w->done = !w->name.queues || w->status.state == QUEUE_ENDED;
+		w->done = !(w->name.queues & (only_pages ? QUEUES_PAGES : ~0u)) ||
+			  w->status.state == QUEUE_ENDED;
+		w->only_pages = only_pages;
 		w->heard = false;
 		w->shrank_ns = begin_ns;
 	}
@@ -172,11 +181,31 @@ struct queue_outcome queue_watch_wait(struct queue_watch *list, uint64_t stall_n
 		if (!o.stalled || (stall_ns && mono_clock_ns() - shrank_ns >= stall_ns))
 			break;
 		if (mono_clock_ns() - begin_ns >= QUIET_NS)
-			show(&line, o.bytes, mono_clock_ns() - shrank_ns);
+			show(&line, &o, mono_clock_ns() - shrank_ns);
 		(void)poll(NULL, 0, LOOK_MS);
 	}
 	progress_line_clear(&line);
 	return o;
+}
+
+struct queue_outcome queue_watch_wait(struct queue_watch *list, uint64_t stall_ns)
+{
+	return await(list, false, stall_ns);
+}
+
+struct queue_outcome queue_watch_wait_for_pages(struct queue_watch *list, uint64_t stall_ns)
+{
+	return await(list, true, stall_ns);
+}
+
+void queue_watch_before_snapshot(void)
+{
+	struct queue_watch *list = queue_watch_open(geteuid(), 0, 0);
+
+	if (queue_watch_wait_for_pages(list, SNAPSHOT_NS).stalled)
+		fprintf(stderr, "paxfs: a mount of this machine makes no progress: the snapshot may "
+				"miss its last changes to mapped files\n");
+	queue_watch_free(list);
 }
 
 /* The signal repeats: the mount may not have had a first one. */
@@ -191,7 +220,7 @@ struct queue_outcome queue_watch_discard(struct queue_watch *list)
 			return o;
 		for (const struct queue_watch *w = list; w; w = w->next)
 			if (!w->done && w->pid > 0 && w->status.state == QUEUE_ENDING &&
-			    w->status.batch_done < w->status.batch_last)
+			    (w->status.is_settling || w->status.batch_done < w->status.batch_last))
 				(void)kill(w->pid, SIGTERM);
 		(void)poll(NULL, 0, 10 * LOOK_MS);
 	}

@@ -16,7 +16,7 @@ struct queue_watch {
 
 	/* private */
 	int fd;
-	bool asked, heard;
+	bool asked, heard, only_pages;
 	uint64_t batch, shrank_ns;
 	struct queue_watch *next;
 };
@@ -30,11 +30,16 @@ void queue_watch_free(struct queue_watch *list);
 struct queue_outcome {
 	uint64_t bytes, lost; /* sums of the statuses */
 	bool died, stalled;
+	bool writes_back; /* a stalled mount has not stored all mapped pages */
 };
 
 /* Waits until each ending mount has ended, and each other one has stored its present queue. Gives
  * up on a queue that has not shrunk for @stall_ns (0: never). Shows progress on standard error. */
 struct queue_outcome queue_watch_wait(struct queue_watch *list, uint64_t stall_ns);
+/* The same, but only until the mounts have taken the mapped pages that their kernel has queued. */
+struct queue_outcome queue_watch_wait_for_pages(struct queue_watch *list, uint64_t stall_ns);
+/* That wait for all mounts of the caller, so that a snapshot has the pages of ended programs. */
+void queue_watch_before_snapshot(void);
 /* After a stalled wait: makes the ending mounts drop their queues, and waits for their end. */
 struct queue_outcome queue_watch_discard(struct queue_watch *list);
 

@@ -205,7 +205,7 @@ static int flush_and_stop(const struct local_store *s, bool force)
 	struct queue_outcome o = queue_watch_wait(w, STALL_NS);
 	int rc;
 
-	if (o.bytes > 0 && !force) {
+	if ((o.bytes > 0 || o.writes_back) && !force) {
 		rc = cli_error(CLI_FAILED, "the mount cannot store its changes: start the nodes with "
 			       "`paxfs local up`, or drop the changes with --force");
 	} else {

@@ -127,13 +127,24 @@ static int unmount_row(const struct umount_args *a, const struct mount_row *row)
 {
 	struct queue_watch *w =
 		queue_watch_open(geteuid() == 0 ? row->owner : geteuid(), row->device, 0);
+	struct umount_args rest = *a;
+	int rc = CLI_FAILED;
+	bool stalled;
 
 	if (!w)
 		return unmount_unwatched(a, row->place);
-	if (detach(a, row->place) == 0)
-		return await_end(a, w);
+	/* The unmount of a user's mount would discard the pages that the kernel has queued. */
+	stalled = queue_watch_wait_for_pages(w, a->stall_ns).stalled;
+	if (stalled)
+		rest.stall_ns = 1; /* the timeout is over */
+	if (stalled && !a->hasty && !a->discard)
+		rc = cli_error(CLI_UNREACHABLE,
+			       "%s stays mounted: it may not have stored all changes of mapped files",
+			       row->place);
+	else if (detach(a, row->place) == 0)
+		return await_end(&rest, w);
 	queue_watch_free(w);
-	return CLI_FAILED;
+	return rc;
 }
 
 static int unmount(const struct umount_args *a)

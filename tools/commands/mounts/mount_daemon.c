@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "mount/handover/anchor_parent.h"
+#include "mount/mount_features.h"
 #include "tools/ask/interrupt.h"
 #include "tools/commands/deploy/service.h"
 #include "tools/commands/mounts/mount_args.h"
@@ -123,7 +124,7 @@ static _Noreturn void background_child(struct mount_args *a, const char *endpoin
 	struct msg m = {""};
 	int err;
 
-	if (a->options.cache_fsync || a->options.cache_close)
+	if (a->options.cache_fsync || a->options.cache_close || mount_copied_pages_max() > 0)
 		persist_guard_queue();
 	a->ready_fd = report;
 	err = mount_daemon_run(a, endpoints, &m);

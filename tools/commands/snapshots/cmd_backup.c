@@ -12,6 +12,7 @@
 #include "tools/backup/archive_files.h"
 #include "tools/backup/backup_dir.h"
 #include "tools/cli/mounted.h"
+#include "tools/cli/queue_watch.h"
 #include "tools/cli/snapshot_use.h"
 #include "tools/commands/commands.h"
 #include "tools/commands/snapshots/backup_paths.h"
@@ -396,6 +397,7 @@ static int write_from_temporary(struct backup_args *a, struct cli_session *s, st
 	int err, dropped;
 
 	snprintf(name, sizeof(name), "backup-%016llx", (unsigned long long)j->head.id);
+	queue_watch_before_snapshot();
 	err = kv_snap_create(s->client, &q, &snap, m);
 	if (err)
 		return err;

@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "observe/health/snapshot_advice.h"
+#include "tools/cli/queue_watch.h"
 #include "tools/cli/snapshot_use.h"
 #include "tools/commands/snapshots/cmd_snapshot.h"
 #include "tools/output/json_out.h"
@@ -194,8 +195,10 @@ int snapshot_create(struct cli_session *s, void *ctx)
 	char when[TIME_SIZE];
 	struct kv_snap snap;
 	struct msg m = {""};
-	int err = kv_snap_create(s->client, &q, &snap, &m);
+	int err;
 
+	queue_watch_before_snapshot();
+	err = kv_snap_create(s->client, &q, &snap, &m);
 	progress_line_clear(&c.line);
 	if (err)
 		return snapshot_failure(s, err, &m);

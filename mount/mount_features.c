@@ -15,6 +15,7 @@
 #define COPY_SIZE_MINOR	  37u /* Linux 6.1 */
 #define EXPIRE_ONLY_MINOR 38u /* Linux 6.2; its flag came in 6.5 */
 #define NO_COPIES_MINOR	  44u /* Linux 6.16 and 6.17 */
+#define FOLIOS_MINOR	  47u /* Linux 7.4, which also brings the flag for SYNCFS */
 
 #define VMSTAT_DRIFT 125u /* each processor may hold back so much of a counter */
 
@@ -79,5 +80,6 @@ struct mount_features mount_features_of(const struct mount_evidence *e)
 		.writes_late = e->may_copy_pages || e->minor < NO_COPIES_MINOR,
 		.clears_padding = e->minor >= NO_COPIES_MINOR,
 		.prunes = e->takes_prune,
+		.large_folios = e->offered & MOUNT_HAS_SYNCFS || e->minor >= FOLIOS_MINOR,
 		.background = is_lowered ? e->user_background : e->max_background};
 }

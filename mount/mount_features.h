@@ -35,6 +35,7 @@ struct mount_features {
 	bool writes_late;      /* before 6.16: munmap does not wait for its write-back */
 	bool clears_padding;   /* 6.17: write-back may zero a page beyond the file's size */
 	bool prunes;	       /* 6.18: FUSE_NOTIFY_PRUNE */
+	bool large_folios;     /* 7.4: it locks and writes back several pages as one */
 	uint32_t background;   /* the kernel sends at least so many background requests at a time */
 };
 

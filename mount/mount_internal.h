@@ -13,6 +13,7 @@
 #include "fs/fs.h"
 #include "kv/kv.h"
 #include "mount/cache/mount_answers.h"
+#include "mount/cache/mount_hashes.h"
 #include "mount/mount.h"
 #include "mount/mount_features.h"
 #include "net/loop.h"
@@ -176,7 +177,8 @@ struct mount {
 		int hold;     /* keeps the superblock while there are mappers; or -1 */
 		bool picking; /* a thread owns `hold` */
 	} late;
-	struct block_cache copies; /* mount_write_back.c */
+	struct block_cache copies; /* this and the next: mount_write_back.c */
+	struct mount_hashes hashes;
 	struct mount_writer *writers; /* mount_write_call.c */
 	struct mount_calls *calls; /* mount_calls.h */
 	struct mount_views *views; /* mount_views.h */

@@ -68,7 +68,8 @@ static void put_all(void *ctx, struct metrics *m)
 	metrics_put(m, METRIC_memory_bytes, "inodes", NULL, mount__inodes_bytes(mt->inodes));
 	metrics_put(m, METRIC_memory_bytes, "lease_cache", NULL, client.lease_bytes);
 	metrics_put(m, METRIC_memory_bytes, "read_ahead", NULL, fs.ahead_bytes);
-	metrics_put(m, METRIC_memory_bytes, "data_cache", NULL, fs.cache_bytes + mt->copies.bytes);
+	metrics_put(m, METRIC_memory_bytes, "data_cache", NULL,
+		    fs.cache_bytes + mt->copies.bytes + mt->hashes.blocks.bytes);
 	metrics_put(m, METRIC_fs_deleted_files, NULL, NULL, fs.unreaped);
 	metrics_put(m, METRIC_fs_pending_bytes, NULL, NULL, fs.pending_bytes);
 	metrics_put(m, METRIC_fs_pending_files, NULL, NULL, fs.pending_files);

@@ -26,7 +26,8 @@ static bool is_release(const struct fuse_in_header *h)
 	return h->opcode == FUSE_RELEASE || h->opcode == FUSE_RELEASEDIR;
 }
 
-/* Those that wait for a refresh must not count in vain, because the refresh may wait for a barrier. */
+/* Those that wait for a refresh must not count in vain, because the refresh may wait for a barrier.
+ */
 static bool may_be_background(const struct fuse_in_header *h)
 {
 	const struct fuse_read_in *read = (const void *)(h + 1);
@@ -194,8 +195,9 @@ int mount__late_wait(struct mount *mt, uint64_t node, uint64_t stall_ns)
 void mount__late_lose(struct mount *mt)
 {
 	if (mt->late.lost++ == 0)
-		log_error(LOG_NAME ": changes of mapped files may be lost: the mount has ended while "
-				   "the kernel was writing them back. `paxfs umount` waits for them",
+		log_error(LOG_NAME
+			  ": changes of mapped files may be lost: the mount has ended while "
+			  "the kernel was writing them back. `paxfs umount` waits for them",
 			  mt->cfg->mountpoint);
 }
 

@@ -7,15 +7,17 @@
 
 /* Waits for the write-backs that the kernel has queued before the first look.
  *
- *     LATE_NEW --> LATE_QUEUED --the mount has read them--> LATE_READ --and answered them--> LATE_NEW
+ *     LATE_NEW --> LATE_QUEUED --the mount has read them--> LATE_READ --and answered them-->
+ * LATE_NEW
  */
 struct mount_barrier {
 	uint64_t node; /* of one file; 0: of all files. The owner zeroes the other fields */
 	enum { LATE_NEW, LATE_QUEUED, LATE_READ } stage;
-	uint64_t serial;     /* of the last request that it waits for */
-	uint64_t refilled;   /* the successors of those requests have come by this serial */
-	uint64_t forced;     /* mount.late.forced at the last look */
-	uint64_t forced_end; /* earlier requests cannot raise that count to this; 0: not known yet */
+	uint64_t serial;   /* of the last request that it waits for */
+	uint64_t refilled; /* the successors of those requests have come by this serial */
+	uint64_t forced;   /* mount.late.forced at the last look */
+	uint64_t
+		forced_end; /* earlier requests cannot raise that count to this; 0: not known yet */
 };
 
 /* Never waits. After true, the next look begins anew. */

@@ -58,14 +58,25 @@ static void drop_on_thread(struct mount_job *job)
 	(void)fuse_lowlevel_notify_inval_inode(session, r->ino, r->last, 1);
 }
 
-static bool is_written(const struct mount_pages *p, struct mount_range range)
+static bool is_in_transfer(const struct mount_pages *p, struct mount_range range, bool or_read)
 {
 	const struct mount_transfer *t;
 
 	TAILQ_FOREACH(t, &p->transfers, link)
-	if (t->writes && mount__ranges_overlap(t->range, range))
+	if ((t->writes || or_read) && mount__ranges_overlap(t->range, range))
 		return true;
 	return false;
+}
+
+/* The drop goes upwards. A large folio that holds the last page may hold earlier ones, too. */
+static bool may_wait_for_writer(const struct mount_pages *p, const struct redo *r)
+{
+	uint64_t last = (uint64_t)r->last, end = last + (uint64_t)getpagesize();
+
+	if (r->at_last)
+		return !is_in_transfer(p, (struct mount_range){last, end}, false);
+	return p->mount->features.large_folios &&
+	       !is_in_transfer(p, (struct mount_range){(uint64_t)r->from, end}, true);
 }
 
 /* The writer may keep its last page locked, and the request does not tell. No fill can have
@@ -81,8 +92,7 @@ void mount__overtaken_drop(struct mount_pages *p, struct mount_range range)
 	r->last = (off_t)last;
 	mount__job_start(p->mount->pools[MOUNT_POOL_WRITES], &r->job, drop_on_thread);
 	while (idle < LOOKS_IDLE && !fiber_interrupted() && !mount__job_wait(&r->job, LOOK_NS)) {
-		if (r->at_last && !is_written(p, (struct mount_range){last, last + page}) &&
-		    mount__job_state(&r->job) != 'R')
+		if (may_wait_for_writer(p, r) && mount__job_state(&r->job) != 'R')
 			idle++;
 		else
 			idle = 0;

@@ -554,8 +554,11 @@ void mount__pages_doubt(struct mount *mt)
 
 void mount__pages_init(struct mount *mt)
 {
+	uint64_t secret[2] = {env_random(loop_env(mt->loop)), env_random(loop_env(mt->loop))};
+
 	mt->pages.no_handles = geteuid() != 0;
 	block_cache_init(&mt->copies, (uint64_t)mt->cfg->options->data_cache_mib << 20);
+	mount__hashes_init(&mt->hashes, mt->copies.bytes_max, (const uint8_t *)secret);
 	mount__keep_new(mt);
 	mount__answers_init(mt, &mount__linux);
 }
@@ -596,4 +599,5 @@ void mount__pages_release(struct mount *mt)
 	mount__threads_release(mt);
 	mount__answers_release(mt);
 	block_cache_clear(&mt->copies);
+	block_cache_clear(&mt->hashes.blocks);
 }

@@ -7,7 +7,6 @@
 #include "mount/mount_internal.h"
 
 #define MOUNT_FILLS 32u /* that are remembered for one file */
-#define MOUNT_COPY_SIZE 4096u /* a page, or a part of a larger one */
 
 struct mount_range {
 	uint64_t from, to; /* bytes, without @to; empty if they are equal */
@@ -248,12 +247,13 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 /* ---- mount_write_back.c: copies of the pages that programs can change through a mapping ---- */
 /* The kernel fills @len bytes of pages with @data and then zeros. */
 void mount__copies_fill(struct mount_pages *p, uint64_t offset, size_t len, struct slice data);
+void mount__copies_drop(struct mount *mt, uint64_t node); /* the kernel has forgotten the inode */
 void mount__copies_update(struct mount_pages *p, uint64_t offset, struct slice data);
 /* If the page that @size ends in has data beyond it, marks it as stale and returns true. */
 bool mount__copies_doubt_padding(struct mount_pages *p, uint64_t size);
 /* Finds the bytes of @data that differ from their copies, from *@at on, which moves behind the last
- * extent or to the end. Bytes without a copy differ, unless a write in `unseen` covers them.
- * Returns the number of extents. */
+ * extent or to the end. Bytes without a copy differ, unless their page's hash matches, or a
+ * write in `unseen` covers them. Returns the number of extents. */
 uint32_t mount__copies_diff(struct mount_pages *p, uint64_t offset, struct slice data, size_t *at,
 			    struct fs_extent out[FS_EXTENTS_MAX]);
 /* Of a @hole that has just been punched: the part whose pages have to go. */

@@ -23,7 +23,15 @@ void mount__copies_fill(struct mount_pages *p, uint64_t offset, size_t len, stru
 			memcpy(page, data.p + at, u64_min(COPY_SIZE, data.len - at));
 		block_cache_put(&p->mount->copies, p->inode->ino, 0, (offset + at) / COPY_SIZE,
 				slice_of(page, COPY_SIZE));
+		mount__hash_set(&p->mount->hashes, p->inode->ino, (offset + at) / COPY_SIZE,
+				slice_of(page, COPY_SIZE));
 	}
+}
+
+void mount__copies_drop(struct mount *mt, uint64_t node)
+{
+	block_cache_drop(&mt->copies, node);
+	block_cache_drop(&mt->hashes.blocks, node);
 }
 
 /* The copy of the byte at @offset, or NULL; *@len shrinks to what is left of its page. */
@@ -40,15 +48,29 @@ static uint8_t *copy_at(struct mount_pages *p, uint64_t offset, size_t *len)
 void mount__copies_update(struct mount_pages *p, uint64_t offset, struct slice data)
 {
 	for (size_t at = 0, n; at < data.len; at += n) {
+		uint64_t page = (offset + at) / COPY_SIZE;
 		uint8_t *copy;
 
 		n = data.len - at;
 		copy = copy_at(p, offset + at, &n);
-		if (copy)
+		if (copy) {
 			memcpy(copy, data.p + at, n);
-		else if (n == COPY_SIZE)
+			mount__hash_set(&p->mount->hashes, p->inode->ino, page,
+					slice_of(copy - (offset + at) % COPY_SIZE, COPY_SIZE));
+		} else if (n == COPY_SIZE) {
 			mount__copies_fill(p, offset + at, n, slice_of(data.p + at, n));
+		} else {
+			mount__hash_forget(&p->mount->hashes, p->inode->ino, page);
+		}
 	}
+}
+
+/* The kernel writes a large folio back whole, with the pages that no program has changed. */
+static bool is_unchanged(struct mount_pages *p, uint64_t offset, struct slice data, size_t at)
+{
+	return (offset + at) % COPY_SIZE == 0 &&
+	       mount__hash_matches(&p->mount->hashes, p->inode->ino, (offset + at) / COPY_SIZE,
+				   slice_of(data.p + at, u64_min(COPY_SIZE, data.len - at)));
 }
 
 /* A store to such a byte was at the same time as the write, so the write may win. */
@@ -71,6 +93,10 @@ uint32_t mount__copies_diff(struct mount_pages *p, uint64_t offset, struct slice
 		size_t n = data.len - *at;
 		const uint8_t *copy = copy_at(p, offset + *at, &n);
 
+		if (!copy && is_unchanged(p, offset, data, *at)) {
+			*at += n;
+			continue;
+		}
 		for (size_t i = 0; i < n; i++, ++*at) {
 			if (copy ? copy[i] == data.p[*at] : is_unseen(p, offset + *at))
 				continue;

@@ -15,7 +15,8 @@
 #define CRC_BYTES 4u
 
 _Static_assert(FS_SAVED_VERSION == 1, "raise MOUNT_SAVED_VERSION, too: a successor checks that first");
-_Static_assert(MOUNT_FILLS == 32 && MOUNT_COPY_SIZE == 4096, "the stored format");
+_Static_assert(MOUNT_FILLS == 32 && MOUNT_COPY_SIZE == 4096 && MOUNT_HASH_BLOCK == 32,
+	       "the stored format");
 
 /* ---- the mount ---- */
 
@@ -119,27 +120,49 @@ static void carry_pages(struct carrier *c, struct mount_pages *p)
 		mount__pages_imposed(p);
 }
 
-static void save_copy(void *out, uint64_t node, uint64_t index, struct slice bytes)
+static void save_block(void *out, uint64_t node, uint64_t index, struct slice bytes)
 {
 	enc_u64(out, node);
 	enc_u64(out, index);
 	enc_bytes(out, bytes);
 }
 
-/* Without its copy, the write-back of a page would undo other mounts' writes. */
-static void carry_copies(struct carrier *c, struct block_cache *copies)
+static void carry_blocks(struct carrier *c, struct block_cache *blocks, uint32_t size)
 {
 	uint64_t node;
 
 	if (c->out)
-		block_cache_each(copies, save_copy, c->out);
+		block_cache_each(blocks, save_block, c->out);
 	while ((node = carry_max(c, 0, UINT64_MAX)) != 0) {
 		uint64_t index = dec_u64(&c->in);
-		struct slice bytes = dec_bytes(&c->in, MOUNT_COPY_SIZE);
+		struct slice bytes = dec_bytes(&c->in, size);
 
-		if (carry_check(c, bytes.len == MOUNT_COPY_SIZE))
-			block_cache_put(copies, node, 0, index, bytes);
+		if (carry_check(c, bytes.len == size))
+			block_cache_put(blocks, node, 0, index, bytes);
 	}
+}
+
+static void hash_copy(void *hashes, uint64_t node, uint64_t index, struct slice bytes)
+{
+	mount__hash_set(hashes, node, index, bytes);
+}
+
+/* Without its copy or hash, the write-back of a page would undo other mounts' writes. */
+static void carry_copies(struct carrier *c, struct mount *mt, uint64_t version)
+{
+	struct mount_hashes *h = &mt->hashes;
+	struct slice secret = slice_of(h->secret, sizeof(h->secret));
+
+	carry_blocks(c, &mt->copies, MOUNT_COPY_SIZE);
+	if (version == 1) {
+		if (!c->out)
+			block_cache_each(&mt->copies, hash_copy, h);
+		return;
+	}
+	secret = carry_bytes(c, secret);
+	if (!c->out && carry_check(c, secret.len == sizeof(h->secret)))
+		mount__hashes_init(h, h->blocks.bytes_max, secret.p);
+	carry_blocks(c, &h->blocks, MOUNT_HASH_BLOCK * MOUNT_HASH_BYTES);
 }
 
 /* ---- handles ---- */
@@ -266,7 +289,7 @@ static void carry_requests(struct carrier *c, struct mount *mt)
 
 /* ---- the whole ---- */
 
-static void carry_all(struct carrier *c, struct slice *fs)
+static void carry_all(struct carrier *c, uint64_t version, struct slice *fs)
 {
 	struct mount *mt = c->mount;
 
@@ -276,17 +299,23 @@ static void carry_all(struct carrier *c, struct slice *fs)
 	mount__snapshots_carry(c);
 	mount__inodes_carry(c);
 	carry_open_files(c, mt);
-	carry_copies(c, &mt->copies);
+	carry_copies(c, mt, version);
 	mount__locks_carry(c);
 	carry_requests(c, mt);
+}
+
+/* Only large folios need the hashes. On other kernels, 0.6.0 can take the mount back. */
+uint64_t mount__saved_version(const struct mount *mt)
+{
+	return mt->features.large_folios ? MOUNT_SAVED_VERSION : 1;
 }
 
 void mount__save(struct mount *mt, struct slice fs, struct buf *out)
 {
 	struct carrier c = {.mount = mt, .out = out};
 
-	enc_u64(out, MOUNT_SAVED_VERSION);
-	carry_all(&c, &fs);
+	enc_u64(out, mount__saved_version(mt));
+	carry_all(&c, mount__saved_version(mt), &fs);
 	buf_add_be32(out, crc32c(0, out->data, out->len));
 }
 
@@ -314,7 +343,7 @@ int mount__load(struct mount *mt, struct slice saved, struct slice *fs)
 		return err;
 	*fs = (struct slice){0};
 	if (carry_check(&c, version > 0 && be32_get(saved.p + len) == crc32c(0, saved.p, len)))
-		carry_all(&c, fs);
+		carry_all(&c, version, fs);
 	return dec_end(&c.in) ? msg_set(mt->msg, ERR_CORRUPT, "the saved state is damaged") : 0;
 }
 

@@ -34,7 +34,7 @@ void mount__share_identity(struct mount *mt)
 	if (mt->views->snapshots.treeless)
 		head->observer |= HANDOVER_TREELESS;
 	memcpy(head->control_dir, mt->views->name, sizeof(head->control_dir));
-	head->saved_version = MOUNT_SAVED_VERSION;
+	head->saved_version = mount__saved_version(mt);
 	head->phase = HANDOVER_SERVING;
 }
 
@@ -201,7 +201,7 @@ int mount__take_over(struct mount *mt)
 		anchor_link_failed(mt->cfg->anchor, err, mt->msg->text);
 		_exit(1);
 	}
-	mt->state->head->saved_version = MOUNT_SAVED_VERSION;
+	mt->state->head->saved_version = mount__saved_version(mt);
 	mt->mounted = true;
 	mount__pins_watch(mt);
 	start_metrics(mt);

@@ -3,6 +3,7 @@
  * entries lie in the table of mount_inodes.c, and -o max_inodes covers them. */
 #include "base/mem.h"
 #include "base/u64.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/handover/handover_state.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/views/mount_views.h"
@@ -116,7 +117,7 @@ void mount__node_leave(struct mount_inode *e)
 {
 	struct mount_node *n = container_of(e, struct mount_node, known);
 
-	block_cache_drop(&n->view->mount->copies, e->ino);
+	mount__copies_drop(n->view->mount, e->ino);
 	HASH_DEL(n->view->nodes, n);
 }
 

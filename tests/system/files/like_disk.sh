@@ -66,11 +66,12 @@ test_start() {
 	local mode side
 	store_up 1 2
 	for mode in "${MODES[@]}"; do
-		for side in a b; do MOUNT_OPTIONS=$mode MNT2=$T/side-$side-$mode second_mount; done
+		for side in a b; do MOUNT_OPTIONS=$mode,data_cache=4M MNT2=$T/side-$side-$mode second_mount; done
 	done
 }
 test_dirty_pages_are_no_holes() { in_each_mode "$PROG/likedisk" holes; }
 test_dirty_pages_in_a_transaction() { "$PAXFS" txn --mount "$MNT" -- "$PROG/likedisk" holes "$MNT" "$MNT"; }
+test_a_write_back_undoes_no_neighbour() { in_each_mode "$PROG/likedisk" neighbours; }
 test_users_race_for_names() { in_each_mode "$PROG/likedisk" names; }
 test_copies_have_dirty_pages() {
 	in_each_mode "$PROG/likedisk" copies

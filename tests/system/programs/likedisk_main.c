@@ -76,6 +76,25 @@ static void holes(void)
 	EXPECT(lseek(reader, 0, SEEK_DATA) == 0);
 }
 
+/* A store of its own value makes the neighbour dirty, as a large folio does. The mount has served so
+ * much since the two pages that it has no copies of them, with `-o data_cache=4M`. */
+static void neighbours(void)
+{
+	int fd = open_on(0, "f", O_RDWR), other = open_on(1, "f", O_WRONLY);
+	volatile char *map = mmap(NULL, 12 * MIB, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+	char found[PAGE + 1];
+
+	EXPECT(map != MAP_FAILED && ftruncate(fd, 12 * MIB) == 0);
+	for (long at = 0; at < 12 * MIB; at += PAGE)
+		EXPECT(map[at] == 0);
+	map[0] = 'a';
+	map[PAGE] = 0;
+	EXPECT(pwrite(other, "b", 1, PAGE) == 1 && fsync(other) == 0);
+	EXPECT(fstat(fd, &(struct stat){0}) == 0 && fsync(fd) == 0);
+	EXPECT(pread(open_on(1, "f", O_RDONLY), found, sizeof(found), 0) == sizeof(found));
+	EXPECT(found[0] == 'a' && found[PAGE] == 'b');
+}
+
 /* Only the mapping keeps the file open for writing. Each call meets a new dirty page. */
 static void copies(void)
 {
@@ -191,6 +210,7 @@ int main(int argc, char **argv)
 		const char *name;
 		void (*run)(void);
 	} cases[] = {{"holes", holes},
+		     {"neighbours", neighbours},
 		     {"copies", copies},
 		     {"names", names},
 		     {"namespaces", namespaces},

@@ -24,6 +24,7 @@
 	extern const uint8_t name[] __attribute__((visibility("hidden")));                         \
 	extern const uint8_t name##_end[] __attribute__((visibility("hidden")))
 EMBED(state1, "mount1.state");
+EMBED(state2, "mount2.state");
 EMBED(state050, "mount-0.5.0.state");
 EMBED(state060, "mount-0.6.0.state");
 
@@ -52,6 +53,11 @@ static void open_state(const uint8_t *bytes, const uint8_t *end)
 static void setup(void)
 {
 	open_state(state1, state1_end);
+}
+
+static void setup_2(void)
+{
+	open_state(state2, state2_end);
 }
 
 static void setup_0_5_0(void)
@@ -132,16 +138,23 @@ static void check_contents(void *ctx)
 	p = mount__pages_of(&mt, mount__slot_request(&mt, waiter->slot)->nodeid);
 	CHECK(p->opens == 2 && p->mappers == 1 && p->fills.count > 0);
 	/* 0.6.0 has dropped the answer, because its thread has opened another file since. */
-	CHECK(TAILQ_EMPTY(&p->answers) == (opened == state060));
+	CHECK(TAILQ_EMPTY(&p->answers) == (opened == state060 || opened == state2));
 	CHECK(p->inode->filled && p->inode->lookups > 0 && p->inode->size_max == 8);
 	CHECK(strcmp(busy_find(&mt.calls->busy, p->ino)->name, "late") == 0);
 	copy = block_cache_get(&mt.copies, p->ino, 0, 0, &len);
 	CHECK(copy && memcmp(copy, "........", 9) == 0);
+	CHECK(mount__hash_matches(&mt.hashes, p->ino, 0, slice_str("........")));
 	_exit(0);
 }
 
 static void version_1_loads(void)
 {
+	CHECK_OK(run(check_contents));
+}
+
+static void version_2_loads(void)
+{
+	CHECK_INT_EQ(saved.data[0], 2);
 	CHECK_OK(run(check_contents));
 }
 
@@ -197,6 +210,22 @@ static void upgrade_unchanged(void *ctx)
 static void a_successor_saves_all_that_it_has_loaded(void)
 {
 	CHECK_OK(run(upgrade_unchanged));
+}
+
+static void upgrade_without_copies(void *ctx)
+{
+	(void)ctx;
+	CHECK(load() == 0);
+	mt.features.large_folios = true;
+	block_cache_clear(&mt.copies);
+	upgrade();
+	CHECK(mount__hash_matches(&mt.hashes, open_file()->ino, 0, slice_str("........")));
+	_exit(0);
+}
+
+static void large_folios_keep_their_hashes(void)
+{
+	CHECK_OK(run(upgrade_without_copies));
 }
 
 struct field {
@@ -359,9 +388,11 @@ static void no_damage_crashes_the_loader(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, version_1_loads),
+	CHECK_TEST_WITH(setup_2, teardown, version_2_loads),
 	CHECK_TEST_WITH(setup_0_5_0, teardown, the_state_of_0_5_0_loads),
 	CHECK_TEST_WITH(setup_0_6_0, teardown, the_state_of_0_6_0_loads),
 	CHECK_TEST_WITH(setup_0_5_0, teardown, a_successor_saves_all_that_it_has_loaded),
+	CHECK_TEST_WITH(setup_0_5_0, teardown, large_folios_keep_their_hashes),
 	CHECK_TEST_WITH(setup_0_5_0, teardown, each_field_reaches_the_successor),
 	CHECK_TEST_WITH(setup_0_5_0, teardown, an_unreported_error_reaches_the_handles),
 	CHECK_TEST_WITH(setup, teardown, a_later_version_is_refused),

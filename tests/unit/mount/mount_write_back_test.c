@@ -14,6 +14,7 @@ static uint8_t kernel[3 * PAGE];
 static void setup(void)
 {
 	block_cache_init(&mt.copies, 1 << 20);
+	mount__hashes_init(&mt.hashes, 1 << 20, (const uint8_t *)"sixteen  letters");
 	memset(kernel, 0, sizeof(kernel));
 	memset(kernel, 'a', 5000);
 	mount__copies_fill(&pages, 0, 2 * PAGE, slice_of(kernel, 5000));
@@ -21,7 +22,7 @@ static void setup(void)
 
 static void teardown(void)
 {
-	block_cache_clear(&mt.copies);
+	mount__copies_drop(&mt, inode.ino);
 }
 
 static uint32_t diff(size_t len, size_t *at)
@@ -58,6 +59,30 @@ static void without_a_copy_no_page_undoes_a_write_that_it_misses(void)
 	TAILQ_INIT(&pages.unseen);
 }
 
+static void without_copies_only_the_changed_page_of_a_folio_differs(void)
+{
+	block_cache_clear(&mt.copies);
+	CHECK_U64_EQ(diff(5000, &(size_t){0}), 0);
+	for (size_t i = PAGE; i < 2 * PAGE; i++) {
+		kernel[i] ^= 1;
+		CHECK_U64_EQ(diff(2 * PAGE, &(size_t){0}), 1);
+		CHECK_TRUE(found[0].at == PAGE && found[0].len == PAGE);
+		kernel[i] ^= 1;
+	}
+}
+
+/* A store that brings the old bytes back is a change. */
+static void a_hash_follows_each_write(void)
+{
+	mount__copies_update(&pages, 10, slice_str("w"));
+	block_cache_clear(&mt.copies);
+	mount__copies_update(&pages, PAGE + 10, slice_str("w"));
+	CHECK_U64_EQ(diff(2 * PAGE, &(size_t){0}), 1);
+	CHECK_TRUE(found[0].at == 0 && found[0].len == 2 * PAGE);
+	kernel[10] = 'w';
+	CHECK_U64_EQ(diff(PAGE, &(size_t){0}), 0);
+}
+
 static void written_bytes_differ_no_more(void)
 {
 	memset(kernel + 100, 'w', 3 * PAGE - 100);
@@ -81,6 +106,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, only_changed_bytes_differ),
 	CHECK_TEST_WITH(setup, teardown, a_page_without_a_copy_differs_whole),
 	CHECK_TEST_WITH(setup, teardown, without_a_copy_no_page_undoes_a_write_that_it_misses),
+	CHECK_TEST_WITH(setup, teardown, without_copies_only_the_changed_page_of_a_folio_differs),
+	CHECK_TEST_WITH(setup, teardown, a_hash_follows_each_write),
 	CHECK_TEST_WITH(setup, teardown, written_bytes_differ_no_more),
 	CHECK_TEST_WITH(setup, teardown, scattered_changes_come_in_several_lists),
 };

@@ -265,7 +265,6 @@ int mount__session_serve(struct mount *mt)
 	int fd = fuse_session_fd(mt->session), err = ERR_IO;
 
 	fs_statfs_ask(mt->fs);
-	mount__queue_listen(mt);
 	mount__dir_locks_watch(mt);
 	if (fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK) == 0)
 		err = loop_poll_new(mt->loop, fd, mount__requests_read, mt, &mt->poll);
@@ -328,6 +327,8 @@ static void tell_when_inited(struct mount *mt)
 	while (!mt->inited && !mt->stopping)
 		fiber_park();
 	mt->starter = NULL;
+	if (!mt->stopping)
+		mount__queue_listen(mt); /* the socket's name needs the kernel's features */
 	if (!mt->stopping && mt->state->head->phase == HANDOVER_NEW)
 		mount__share_identity(mt);
 	if (mt->inited && mt->ready)

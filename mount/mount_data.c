@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "base/u64.h"
+#include "mount/cache/mount_late.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/mount_calls.h"
 #include "mount/views/mount_views.h"
@@ -81,10 +82,13 @@ void mount__fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t offset, of
  * that lock. So this drops the pages, which writes dirty ones back, in a transaction each. */
 static int write_back_hole(struct mount_pages *p, uint64_t from, uint64_t to)
 {
+	int err;
+
 	if (from >= p->inode->size_max)
 		return 0;
 	mount__refresh_mark(p, (struct mount_range){from, to});
-	return mount__pages_refresh(p->mount, p->inode->ino);
+	err = mount__pages_refresh(p->mount, p->inode->ino);
+	return err ? err : mount__late_wait_for(p);
 }
 
 static int seek_data(struct mount_pages *p, uint64_t offset, uint64_t *at)
@@ -138,7 +142,10 @@ static int seek_hole(struct mount_pages *p, uint64_t offset, uint64_t *at)
 static int seek_with_pages(struct fs *fs, fs_ino ino, uint64_t offset, bool hole, uint64_t *at)
 {
 	struct mount_pages *p = mount__pages_here(ino);
+	int err = mount__late_wait_for(p);
 
+	if (err)
+		return err;
 	if (!mount__pages_may_be_dirty(p))
 		return fs_seek(fs, ino, offset, hole, at);
 	return hole ? seek_hole(p, offset, at) : seek_data(p, offset, at);

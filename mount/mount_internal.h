@@ -175,7 +175,8 @@ struct mount {
 		uint64_t lost;	   /* those that the mount's end has cut off */
 		int mappers;
 		int hold;     /* keeps the superblock while there are mappers; or -1 */
-		bool picking; /* a thread owns `hold` */
+		bool wants_hold; /* the last thread was to take it */
+		bool changing;	 /* a thread owns `hold` */
 	} late;
 	struct block_cache copies; /* this and the next: mount_write_back.c */
 	struct mount_hashes hashes;

@@ -21,7 +21,7 @@ static int refresh_pages(struct mount_pages *p)
 	if (p->readers == 0 ||
 	    (!p->inode->filled && p->asked == p->done && TAILQ_EMPTY(&p->answers)))
 		return 0;
-	if (mt->pages.writes_waiting >= mt->cfg->options->max_background / 2) {
+	if (mt->pages.writes_waiting >= mt->features.background / 2) {
 		(void)mount__refresh_ask(p);
 		return 0;
 	}

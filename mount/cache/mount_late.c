@@ -109,12 +109,8 @@ static bool may_have_late_pages(struct mount *mt, uint64_t node)
 
 	if (!mt->features.writes_late || mt->late.mappers == 0)
 		return false;
-	if (node)
-		return mount__pages_may_be_dirty(mount__pages_of(mt, node));
-	LIST_FOREACH(p, &mt->pages.all, link)
-		if (mount__pages_may_be_dirty(p))
-			return true;
-	return false;
+	p = node ? mount__pages_of(mt, node) : NULL;
+	return !node || (p && p->mappers > 0);
 }
 
 /* For a mount that is never idle. The queue keeps its order, and only forced requests pile up in
@@ -192,6 +188,11 @@ int mount__late_wait(struct mount *mt, uint64_t node, uint64_t stall_ns)
 	return 0;
 }
 
+int mount__late_wait_for(const struct mount_pages *p)
+{
+	return p ? mount__late_wait(p->mount, p->inode->ino, p->mount->cfg->options->timeout_ns) : 0;
+}
+
 void mount__late_lose(struct mount *mt)
 {
 	if (mt->late.lost++ == 0)
@@ -211,7 +212,7 @@ void mount__late_stop(struct mount *mt)
 
 /* On a thread, because the path may lead through a file system that hangs. The descriptor keeps the
  * superblock and its connection alive, but does not make the mount busy. */
-static void pick_superblock(void *ctx)
+static void take_hold(void *ctx)
 {
 	struct mount *mt = ctx;
 	int root = open(mt->cfg->mountpoint, O_PATH | O_CLOEXEC);
@@ -223,35 +224,39 @@ static void pick_superblock(void *ctx)
 	close(root);
 }
 
-void mount__late_release(struct mount *mt)
+/* On a thread, too: the end of the superblock waits for notifications, which may wait for the loop. */
+static void end_hold(void *ctx)
 {
+	struct mount *mt = ctx;
+
 	if (mt->late.hold >= 0)
 		close(mt->late.hold);
 	mt->late.hold = -1;
 }
 
-static void picked(void *ctx)
+static void hold_changed(void *ctx)
 {
 	struct mount *mt = ctx;
 
-	mt->late.picking = false;
-	if (mt->late.mappers == 0)
-		mount__late_release(mt);
+	mt->late.changing = false;
+	mount__late_count_mappers(mt, 0);
 }
 
 void mount__late_count_mappers(struct mount *mt, int change)
 {
-	bool had_none = mt->late.mappers == 0;
-
 	mt->late.mappers += change;
 	CHECK(mt->late.mappers >= 0);
-	if (!mt->features.writes_late || mt->late.picking || change == 0)
+	if (!mt->features.writes_late || mt->stopping || mt->late.changing ||
+	    mt->late.wants_hold == (mt->late.mappers > 0))
 		return;
-	if (mt->late.mappers == 0) {
-		mount__late_release(mt);
-	} else if (had_none && !mt->stopping) {
-		CHECK(mt->late.hold < 0);
-		mt->late.picking = true;
-		mount__inval_run(mt->pools[MOUNT_POOL_WALKS], pick_superblock, picked, mt);
-	}
+	CHECK(mt->late.wants_hold || mt->late.hold < 0);
+	mt->late.wants_hold = mt->late.mappers > 0;
+	mt->late.changing = true;
+	mount__inval_run(mt->pools[MOUNT_POOL_WALKS], mt->late.wants_hold ? take_hold : end_hold,
+			 hold_changed, mt);
+}
+
+void mount__late_release(struct mount *mt)
+{
+	end_hold(mt);
 }

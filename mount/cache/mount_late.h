@@ -26,6 +26,7 @@ bool mount__late_pending(const struct mount *mt); /* false: no barrier would wai
 /* From a fiber. ERR_INTERRUPTED, also when the mount stops; ERR_TIMEOUT after @stall_ns (0: never)
  * without a finished write-back. */
 int mount__late_wait(struct mount *mt, uint64_t node, uint64_t stall_ns);
+int mount__late_wait_for(const struct mount_pages *p); /* with -o timeout. Takes NULL; may outlive @p */
 
 void mount__late_begin(struct mount_request *r); /* when it starts, before it is routed */
 void mount__late_end(const struct mount_request *r);

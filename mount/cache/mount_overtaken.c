@@ -97,5 +97,9 @@ void mount__overtaken_drop(struct mount_pages *p, struct mount_range range)
 		else
 			idle = 0;
 	}
+	if (!r->at_last) { /* it may wait for a fill instead, so the next read must wait for the rest */
+		mount__refresh_mark(p, range);
+		(void)mount__refresh_ask(p);
+	}
 	mount__job_leave(&r->job);
 }

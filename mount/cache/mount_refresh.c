@@ -8,7 +8,6 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/u64.h"
-#include "mount/cache/mount_late.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/handover/mount_pause.h"
 
@@ -99,7 +98,6 @@ static void drop_stale(struct mount_pages *p)
 		fiber_cond_broadcast(&p->progress); /* a truncation stops waiting */
 		mount__inval_wait(p->mount->pools[MOUNT_POOL_NOTICES], drop_pages, &d);
 		/* Before Linux 6.16, the drop does not wait for a write-back that has begun. */
-		(void)mount__late_wait(p->mount, p->inode->ino, 0); /* it fails only at the mount's end */
 		if (p->mappers > 0)
 			mount__refresh_drain(p);
 	}

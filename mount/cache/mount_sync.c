@@ -20,6 +20,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "mount/cache/mount_late.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
@@ -320,10 +321,10 @@ int mount__pages_write_back(struct mount_pages *p, pid_t caller)
 	struct trace_span span;
 	struct sync *s;
 	bool synced;
+	int err;
 
-	/* A drop that still runs has cleared `filled`. */
-	if (p->mappers == 0 || (!p->inode->filled && p->asked == p->done))
-		return 0;
+	if (!mount__pages_may_be_dirty(p))
+		return mount__late_wait_for(p);
 	p->syncs++;
 	s = sync_start(p, caller, OPEN_FLAGS);
 	trace_enter(&span, (struct trace_place){.where = TRACE_KERNEL});
@@ -344,5 +345,6 @@ int mount__pages_write_back(struct mount_pages *p, pid_t caller)
 	if (synced || fiber_interrupted())
 		return synced ? 0 : ERR_INTERRUPTED;
 	p->flush = true;
-	return mount__pages_refresh(p->mount, p->inode->ino);
+	err = mount__pages_refresh(p->mount, p->inode->ino);
+	return err ? err : mount__late_wait_for(p);
 }

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "base/mono_clock.h"
 #include "base/u64.h"
+#include "mount/mount_row.h"
 #include "observe/health/status_size.h"
 #include "tools/output/progress_line.h"
 
@@ -208,6 +209,20 @@ void queue_watch_before_snapshot(void)
 	queue_watch_free(list);
 }
 
+/* A mount that holds its superblock goes on serving after the unmount. */
+static bool keeps_changes_after_unmount(const struct queue_watch *w)
+{
+	bool is_mounted = false;
+
+	if (w->status.state == QUEUE_ENDING)
+		return w->status.is_settling || w->status.batch_done < w->status.batch_last;
+	if (w->status.state != QUEUE_WRITING_BACK)
+		return false;
+	for (struct mount_scan s = {0}; mount_scan_next(&s);)
+		is_mounted |= s.row.device == w->name.device;
+	return !is_mounted;
+}
+
 /* The signal repeats: the mount may not have had a first one. */
 struct queue_outcome queue_watch_discard(struct queue_watch *list)
 {
@@ -219,8 +234,7 @@ struct queue_outcome queue_watch_discard(struct queue_watch *list)
 		if (!o.stalled || mono_clock_ns() >= end_ns)
 			return o;
 		for (const struct queue_watch *w = list; w; w = w->next)
-			if (!w->done && w->pid > 0 && w->status.state == QUEUE_ENDING &&
-			    (w->status.is_settling || w->status.batch_done < w->status.batch_last))
+			if (!w->done && w->pid > 0 && keeps_changes_after_unmount(w))
 				(void)kill(w->pid, SIGTERM);
 		(void)poll(NULL, 0, 10 * LOOK_MS);
 	}

@@ -142,6 +142,11 @@ test_a_new_name_shows_the_whole_file() {
 	H=$H/draft store
 	mv "$H/draft" "$H/live"
 	is_whole "$S/live/f"
+	rm "$H/f"
+	touch "$H/old"
+	store
+	perl -e 'require "syscall.ph"; syscall(&SYS_renameat2, -100, $ARGV[0], -100, $ARGV[1], 2) == 0 or die $!' "$H/old" "$H/f"
+	is_whole "$S/old"
 }
 test_no_page_follows_a_change_of_the_file() {
 	begin
@@ -195,9 +200,7 @@ test_a_loss_is_never_silent() {
 	[[ ${MOUNT_OPTIONS:-} != *cache=fsync* ]] || return 0 # that mount takes the pages into its queue
 	begin
 	strand
-	kill "$MOUNT"
-	until_true 30 grep 'a second signal drops' "$T/data/mount2.log"
-	exits 1 'has lost [0-9]+ change' "$PAXFS" umount --wait -t 1 --discard
+	exits 1 'has lost [0-9]+ change' "$PAXFS" umount -t 1 --discard "$MNT2"
 	as_user
 	begin
 	strand

@@ -89,6 +89,7 @@ on_mounts() {
 	fi
 	lanes_run
 	[ "$size" != full ] || part failpoints tests/scratch_disk.sh "${make_part[@]}" failpoints-quick || true
+	[ "$size" != full ] || part kernels "${make_part[@]}" test-kernels-quick || true
 }
 
 mkdir -p "$BUILD"

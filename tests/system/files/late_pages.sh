@@ -36,7 +36,10 @@ ends_whole() {
 }
 writes_late() { grep -q '^nr_writeback_temp' /proc/vmstat || { skip "munmap waits from Linux 6.16 on" && false; }; }
 strand() { # the program stores and ends while the node is frozen
-	local program
+	local program bdi
+	bdi=/sys/class/bdi/$(findmnt -rno MAJ:MIN "$MNT2")
+	echo 10 >"$bdi/max_ratio" # otherwise the kernel would throttle the program until the node is back
+	echo 10 >"$bdi/min_ratio"
 	"${AS[@]}" "$T/mapstore" stop "$H/f" &
 	program=$!
 	until_true 60 is_frozen $program

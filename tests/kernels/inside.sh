@@ -1,0 +1,43 @@
+#!/bin/bash
+# Runs the lines of a list (README.md) in a guest, one after the other. Ends in `N passed, N failed`.
+#
+#   inside.sh LINE...
+set -u
+cd "$(dirname "$0")/../.." || exit 1
+# shellcheck source=tests/needs.sh
+. tests/needs.sh
+probe_machine
+passed=0
+failed=0
+
+run_line() { # run_line TEST[:MOUNT_OPTIONS] [CASE...]
+	local name=${1%%:*} cases=${*:2}
+
+	[[ $1 != *:* ]] || local -x MOUNT_OPTIONS=${1#*:}
+	[ "$cases" != quick ] || cases=$(sed -n "s/^$name //p" tests/system/quick.list)
+	if [ "$name" = posix ]; then
+		tests/posix/run.sh "$cases"
+	else
+		ONLY=$cases LANES=1 tests/system/run.sh "$name"
+	fi
+}
+
+for line; do
+	echo "==== Linux $(uname -r): $line"
+	# shellcheck disable=SC2086 # its words
+	run_line $line >/tmp/output 2>&1
+	sed '$d' /tmp/output
+	if [[ $(tail -n 1 /tmp/output) =~ ^([0-9]+)\ passed,\ ([0-9]+)\ failed$ ]]; then
+		passed=$((passed + BASH_REMATCH[1]))
+		failed=$((failed + BASH_REMATCH[2]))
+	else
+		echo "  FAIL  $line ended without a verdict: $(tail -n 1 /tmp/output)"
+		failed=$((failed + 1))
+	fi
+done
+if dmesg | grep -A 30 -E 'WARNING: CPU|BUG[: ]'; then
+	echo "  FAIL  the kernel has reported a bug"
+	failed=$((failed + 1))
+fi
+echo "$passed passed, $failed failed"
+[ $failed -eq 0 ]

@@ -297,8 +297,8 @@ static int explain_failed_mount(struct mount *mt, int errnum)
 	return msg_set(mt->msg, ERR_PERM, "%s %s: %s", denied ? MOUNT_DENIED : "cannot mount at",
 		       mt->cfg->mountpoint,
 		       is_root ? strerror(errnum)
-			       : "not permitted (see fusermount3(1) and "
-				 "user_allow_other in /etc/fuse.conf)");
+			       : "not permitted (users need fusermount3 of the package fuse3, and for "
+				 "allow_other also user_allow_other in /etc/fuse.conf)");
 }
 
 static int mount_session(struct mount *mt)

@@ -31,7 +31,8 @@ cp "$here/init.sh" "$work/ram/init"
 echo "BUILD=/build exec ${*@Q}" >"$work/ram/job/command"
 tar -cf "$work/ram/job/etc.tar" -C /etc --ignore-failed-read \
 	alternatives fuse.conf group ld.so.cache mke2fs.conf nsswitch.conf passwd ssl/openssl.cnf 2>/dev/null
-{ cat "$kernel/initramfs" && (cd "$work/ram" && find . | cpio -o -H newc -R 0:0 --quiet); } >"$work/initramfs"
+cp "$kernel/initramfs" "$work/"
+(cd "$work/ram" && find . | cpio -o -H newc -R 0:0 --quiet) >>"$work/initramfs"
 truncate -s 32G "$work/disk"
 mkfs.ext4 -q -E lazy_itable_init=1,lazy_journal_init=1,assume_storage_prezeroed=1 "$work/disk"
 

@@ -15,8 +15,8 @@ mount -t devtmpfs dev dev && mount -t proc proc proc && mount -t sysfs sys sys |
 mkdir dev/pts dev/shm && mount -t devpts pts dev/pts && mount -t tmpfs shm dev/shm || exit
 mount -t cgroup2 cgroup sys/fs/cgroup && mount -t fusectl fusectl sys/fs/fuse/connections || exit
 mount -t ext4 dev/vda tmp && chmod 1777 tmp && chmod 666 dev/fuse || exit
-ln -s /proc/self/fd dev/fd && ln -s fd/0 dev/stdin && ln -s fd/1 dev/stdout && ln -s fd/2 dev/stderr
-ln -s /tmp var/tmp && ln -s /proc/self/mounts etc/mtab
+ln -s /proc/self/fd dev/fd && ln -s fd/0 dev/stdin && ln -s fd/1 dev/stdout && ln -s fd/2 dev/stderr || exit
+ln -s /tmp var/tmp && ln -s /proc/self/mounts etc/mtab || exit
 echo '127.0.0.1 localhost guest' >etc/hosts
 hostname guest
 ip link set lo up

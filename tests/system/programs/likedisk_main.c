@@ -80,7 +80,7 @@ static void holes(void)
  * much since the two pages that it has no copies of them, with `-o data_cache=4M`. */
 static void neighbours(void)
 {
-	int fd = open_on(0, "f", O_RDWR), other = open_on(1, "f", O_WRONLY);
+	int fd = open_on(0, "f", O_RDWR), other = open_on(1, "f", O_WRONLY), reader;
 	volatile char *map = mmap(NULL, 12 * MIB, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
 	char found[PAGE + 1];
 
@@ -91,7 +91,8 @@ static void neighbours(void)
 	map[PAGE] = 0;
 	EXPECT(pwrite(other, "b", 1, PAGE) == 1 && fsync(other) == 0);
 	EXPECT(fstat(fd, &(struct stat){0}) == 0 && fsync(fd) == 0);
-	EXPECT(pread(open_on(1, "f", O_RDONLY), found, sizeof(found), 0) == sizeof(found));
+	reader = open_on(1, "f", O_RDONLY);
+	EXPECT(pread(reader, found, sizeof(found), 0) == sizeof(found) && close(reader) == 0);
 	EXPECT(found[0] == 'a' && found[PAGE] == 'b');
 }
 

@@ -1,6 +1,6 @@
-/* mapstore HOW FILE: stores into every second page of a mapping whose descriptor is closed. It calls no msync.
+/* mapstore HOW FILE: stores into every second page of a mapping, and calls no msync.
  *
- *     once     ends after the stores
+ *     once     closes the file before the stores, and ends after them
  *     stop     as once, but stops itself before the stores, with all pages cached
  *     churn    maps, stores and unmaps until it is killed
  */

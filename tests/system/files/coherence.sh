@@ -165,8 +165,8 @@ test_remount() {
 	remount ro 2>"$T/err" || rc=$?
 	[ $rc -eq 32 ] && grep -q 'is not a mount of paxfs' "$T/err"
 }
+map_appended() { printf 'append a %s\nmap a x\n' "$1/appended" | "$PROG/fdplay" | tail -n 1; }
 test_nodirectmmap_is_as_before_linux_6_6() {
-	map_appended() { printf 'append a %s\nmap a x\n' "$1/appended" | "$PROG/fdplay" | tail -n 1; }
 	local here=ok
 	printf '6.6\n%s\n' "$(uname -r)" | sort -CV || here=ENODEV
 	echo text >"$MNT/appended"
@@ -175,12 +175,12 @@ test_nodirectmmap_is_as_before_linux_6_6() {
 	[ "$(map_appended "$MNT3")" = ENODEV ]
 	umount "$MNT3"
 }
-test_a_libfuse_without_custom_io() { # as from 3.18.3 on
+test_a_libfuse_without_custom_io() { # as from 3.18.3 on; the kernel must still get the flags that libfuse 3.14 lacks
 	printf '#include <errno.h>\nint fuse_session_custom_io(void) { return -ENOTSUP; }\n' |
 		gcc -shared -fPIC -o "$T/refuse.so" -x c -
-	echo text >"$MNT/plain"
+	echo text >"$MNT/appended"
 	LD_PRELOAD=$T/refuse.so mount3 rw
-	[ "$(cat "$MNT3/plain")" = text ]
+	[ "$(map_appended "$MNT3")" = "$(map_appended "$MNT")" ]
 	umount "$MNT3"
 }
 # Last: takes the store down. The process of the mount is held where only SIGKILL gets at it.

@@ -200,7 +200,7 @@ test_an_outage_keeps_the_pages() {
 }
 test_a_loss_is_never_silent() {
 	writes_late || return 0
-	[[ ${MOUNT_OPTIONS:-} != *cache=fsync* ]] || return 0 # that mount takes the pages into its queue
+	[[ ${MOUNT_OPTIONS:-} != *cache=fsync* ]] || { skip "umount.sh tests the loss of a queue" && return; }
 	begin
 	strand
 	exits 1 'has lost [0-9]+ change' "$PAXFS" umount -t 1 --discard "$MNT2"

@@ -92,9 +92,14 @@ void queue_watch_free(struct queue_watch *list)
 	}
 }
 
+static bool awaits_pages(const struct queue_status *s)
+{
+	return s->state == QUEUE_WRITING_BACK || s->is_settling;
+}
+
 static void take_status(struct queue_watch *w, const struct queue_status *s)
 {
-	bool has_pages = s->state != QUEUE_WRITING_BACK && !s->is_settling;
+	bool has_pages = !awaits_pages(s);
 
 	if (!w->heard)
 		w->batch = s->batch_last;
@@ -137,12 +142,13 @@ static struct queue_outcome ask_all(struct queue_watch *list, uint64_t *shrank_n
 	for (struct queue_watch *w = list; w; w = w->next) {
 		ask(w);
 		o.lost += w->status.lost;
-		o.died |= w->died;
+		/* A default mount seldom has anything to lose, so only its own word counts. */
+		o.died |= w->died && (w->name.queues & QUEUES_CALLS || awaits_pages(&w->status));
 		if (w->done)
 			continue;
 		o.stalled = true;
 		o.bytes += w->status.bytes;
-		o.writes_back |= w->status.state == QUEUE_WRITING_BACK || w->status.is_settling;
+		o.writes_back |= awaits_pages(&w->status);
 		*shrank_ns = u64_max(*shrank_ns, w->shrank_ns);
 	}
 	return o;

@@ -162,13 +162,20 @@ test_no_page_follows_a_change_of_the_file() {
 	perl -e 'open F, ">", shift or die; sysseek F, 4 << 20, 0; syswrite F, "\0" or die; close F or die' "$H/f"
 	cmp -n 4M /dev/zero "$S/f"
 }
-test_the_last_page_is_no_hole() {
-	begin
-	store
+begin_slowly() { MOUNT_OPTIONS=${MOUNT_OPTIONS:+$MOUNT_OPTIONS,}max_background=1 begin; }
+test_the_last_page_is_no_hole() { # behind the pages of another file
+	local program
+	begin_slowly
+	"$T/mapstore" stop "$H/f" &
+	program=$!
+	until_true 60 is_frozen $program
+	"$T/mapstore" once "$H/other"
+	kill -CONT $program
+	wait $program
 	perl -e 'open F, shift or die; my $last = (4 << 20) - 8192; exit(sysseek(F, $last, 3) != $last)' "$H/f"
 }
 test_a_snapshot_has_the_pages() {
-	begin
+	begin_slowly
 	store
 	"$PAXFS" snapshot create late
 	is_whole "$MNT/.paxfs/snapshots/late/${S##*/}/f"

@@ -26,8 +26,7 @@ static bool is_release(const struct fuse_in_header *h)
 	return h->opcode == FUSE_RELEASE || h->opcode == FUSE_RELEASEDIR;
 }
 
-/* Those that wait for a refresh must not count in vain, because the refresh may wait for a barrier.
- */
+/* A direct read without O_DIRECT must not count, because it may itself wait for a barrier. */
 static bool may_be_background(const struct fuse_in_header *h)
 {
 	const struct fuse_read_in *read = (const void *)(h + 1);

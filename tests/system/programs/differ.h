@@ -159,6 +159,7 @@ struct slot_notes {
 	bool dirty;    /* by a store */
 	bool lags;     /* the other side has made calls since the last fstat */
 	bool nameless; /* its own side has removed the last name */
+	bool appends;  /* it was opened with O_APPEND */
 };
 struct pair {
 	struct world disk, mounts;

@@ -8,6 +8,7 @@
 #include <sys/file.h>
 #include <sys/mman.h>
 #include <sys/uio.h>
+#include <sys/utsname.h>
 #include <unistd.h>
 
 #include "tests/system/programs/differ.h"
@@ -55,6 +56,14 @@ static bool is_removed_below(const struct pair *p, int side, int slot, ino_t anc
 	return true;
 }
 
+static bool has_direct_mmap(void)
+{
+	struct utsname u;
+
+	MUST(uname(&u) == 0);
+	return strverscmp(u.release, "6.6") >= 0;
+}
+
 bool rules_allow(const struct pair *p, struct call *c)
 {
 	const struct slot *slots = p->disk.slots[c->side];
@@ -90,8 +99,9 @@ bool rules_allow(const struct pair *p, struct call *c)
 	case SENDFILE:
 		return S_ISREG(to.st_mode) && from.st_ino != to.st_ino; /* overlap is undefined */
 	case LOAD:
-	case STORE:
-		return fit_into(c, from.st_size);
+	case STORE: /* kernels.md: older kernels cannot map a file that is open with O_APPEND. */
+		return (has_direct_mmap() || !p->notes[c->side][c->from.slot].appends) &&
+		       fit_into(c, from.st_size);
 	default:
 		return true;
 	}
@@ -171,7 +181,8 @@ void rules_after(struct pair *p, const struct call *c, long value)
 	    (c->kind == APPEND || (c->kind == WRITE && fcntl(disk, F_GETFL) & O_APPEND)))
 		MUST(lseek(mount, lseek(disk, 0, SEEK_CUR), SEEK_SET) >= 0);
 	if (call_has(c, OPENS))
-		p->notes[c->side][c->to.slot] = (struct slot_notes){0};
+		p->notes[c->side][c->to.slot] = (struct slot_notes){
+			.appends = flags_of(p, c->side, c->to.slot) & O_APPEND};
 	for (int side = 0; side < SIDES; side++)
 		for (int slot = 0; slot < SLOTS; slot++)
 			drop_deleted(p, c->side, side, slot);

@@ -1,5 +1,4 @@
 /* The lock calls (README.md). */
-#include "base/trace.h"
 #include "fs/claim/claim.h"
 #include "fs/hold/hold.h"
 #include "fs/lock/lock_internal.h"
@@ -35,11 +34,14 @@ static int grant(struct lock_call *c, struct lock_table *t)
 /* flock(2) gives up what it has before it waits: two that upgrade at once do not wait for each other. */
 static int enqueue(struct lock_call *c, struct lock_table *t)
 {
+	struct fs_lock waiter = c->want;
 	int err;
 
 	if (c->want.kind == FS_LOCK_FLOCK)
 		(void)lock_table_drop_owner(t, &c->want);
-	err = lock_table_wait(t, &c->want);
+	waiter.notice = lock__place_in_queue(c, t);
+	c->was_far |= waiter.notice == LOCK_FAR;
+	err = lock_table_wait(t, &waiter);
 	return err ? err : LOCK_CHANGED;
 }
 
@@ -85,73 +87,6 @@ static int edit_leave(struct lock_call *c, struct lock_table *t)
 
 /* ---- waiting ---- */
 
-static void record_key(struct fs_key *k, fs_ino ino)
-{
-	fs__key_head(k, fs__place(ino), ino, FS_KIND_LOCK);
-}
-
-static struct trace_place place_of(const struct lock_call *c)
-{
-	uint32_t at = 0;
-	const struct fs_lock *l = lock_table_blocker(&c->n->table, &c->want, &at);
-
-	if (!l)
-		l = lock_table_ahead(&c->n->table, &c->want);
-	return (struct trace_place){TRACE_FILE_LOCK, .pid = l ? l->pid : 0,
-				    .holder = l ? l->session : 0};
-}
-
-/* Counts from the first wait, so that a slow store does not use up the holder's time. */
-static uint64_t recall_left_ns(struct lock_call *c)
-{
-	uint64_t now = env_mono_ns(c->fs->b.env);
-
-	if (c->recall_end_ns == 0)
-		c->recall_end_ns = now + FS_LOCK_RECALL_NS;
-	return c->recall_end_ns > now ? c->recall_end_ns - now : 0;
-}
-
-/* Until the record is not the one of @version any more, or it is time to look around, or to push. */
-static int watch(struct lock_call *c, uint64_t version)
-{
-	const struct fs_backend *b = &c->fs->b;
-	uint64_t wait_ns = FS_LOCK_WATCH_NS, now;
-	struct trace_span span;
-	struct fs_key k;
-	int err;
-
-	record_key(&k, c->n->ino);
-	if (c->behind_ns && !c->pass)
-		wait_ns = FS_LOCK_PATIENCE_NS;
-	if (c->recalls)
-		wait_ns = recall_left_ns(c);
-	c->wait->waiting = true;
-	trace_enter(&span, place_of(c));
-	if (b->watch)
-		err = fs__watch(c->fs, fs__key_slice(&k), false, version, wait_ns, &now);
-	else
-		err = fiber_sleep(FS_LOCK_POLL_NS);
-	trace_leave(&span);
-	c->wait->waiting = false;
-	return err;
-}
-
-/* Behind waiters alone, who may wait for what this owner holds elsewhere: not for ever. After
- * FS_LOCK_PATIENCE_NS without a break it passes them, and all that come, until its wait is over. True:
- * from now on. */
-static bool loses_patience(struct lock_call *c)
-{
-	uint64_t now = env_mono_ns(c->fs->b.env);
-
-	if (c->by_lock)
-		c->behind_ns = 0;
-	else if (c->behind_ns == 0)
-		c->behind_ns = now;
-	else if (!c->pass && now - c->behind_ns >= FS_LOCK_PATIENCE_NS)
-		return c->pass = true;
-	return false;
-}
-
 /* Sessions and circles, when it is time. ERR_DEADLOCK, ERR_INTERRUPTED, ERR_SESSION; 1: what was in the
  * way is dead. Other trouble is the search's: the wait goes on, and so does the search, later. */
 static int look_around(struct lock_call *c)
@@ -183,27 +118,29 @@ static bool session_lost(const struct fs *fs)
 static int wait_turn(struct lock_call *c)
 {
 	struct lock_node *n = c->n;
-	uint64_t version = n->version;
+	enum lock_way way = lock__way_to_wait(c);
+	uint64_t version = n->version, until_ns;
 	int err;
 
-	if (version == FS_LOCK_VERSION_ANY) /* decide on a state that can be watched */
+	if (way == LOCK_WATCHES && version == FS_LOCK_VERSION_ANY) /* it needs a version to watch */
 		return lock__refresh(c->fs, n);
 	err = look_around(c);
 	if (err)
 		return err > 0 ? 0 : err;
-	if (loses_patience(c))
+	if (lock__loses_patience(c))
 		return 0;
-	c->unanswered = c->recalls && recall_left_ns(c) == 0;
+	until_ns = lock__wait_end_ns(c);
+	c->unanswered = c->recalls && until_ns <= env_mono_ns(c->fs->b.env);
 	if (c->unanswered) /* the holder may have any lock */
 		return ERR_WOULD_BLOCK;
 	lock__turn_give(n);
-	err = wants_out(c) ? ERR_INTERRUPTED : watch(c, version);
+	err = wants_out(c) ? ERR_INTERRUPTED : lock__wait(c, way, version, until_ns);
 	if (err == ERR_TIMEOUT || (!c->fs->b.watch && !err))
 		err = session_lost(c->fs) ? ERR_SESSION : 0;
 	if (!err)
 		err = lock__turn_take(n, c->wait);
 	if (!err)
-		return lock__refresh(c->fs, n);
+		return way == LOCK_SLEEPS ? 0 : lock__refresh(c->fs, n);
 	if (c->wait->interrupted) /* of the wait, not of what ends it */
 		fiber_interrupt_clear();
 	lock__turn_must_take(n);
@@ -220,7 +157,7 @@ static void leave_queue(struct lock_call *c)
 	if (err)
 		lock__be_unsure(c->fs, c->n, err); /* who mends it finds a waiter that is none */
 	else if (lock_table_empty(&c->n->table))
-		lock__index_drop(c->fs, &c->want); /* perhaps the inode went, with the record */
+		lock__index_drop(c); /* perhaps the inode went, with the record */
 }
 
 /* Who does not wait for locks waits until it can be told who has them, but not for long. */
@@ -270,8 +207,12 @@ static int acquire(struct lock_call *c)
 		leave_queue(c);
 	else if (c->queued)
 		LIST_REMOVE(c, link);
+	if (c->n->watcher == c) {
+		c->n->watcher = NULL;
+		lock__wake_waiters(c->n);
+	}
 	if (!err && c->stray)
-		lock__index_drop(c->fs, &c->want);
+		lock__index_drop(c);
 	return err;
 }
 

@@ -58,40 +58,60 @@ static bool indexed(const struct fs_lock *l)
 	return l->kind == FS_LOCK_POSIX && !l->no_cycle;
 }
 
-void lock__add_index(struct fs_op *op, const struct lock_node *n, const struct lock_table *to)
+void lock__bell_key(struct fs_key *k, const struct fs_lock *l)
 {
-	struct fs_key k;
-	uint8_t ino[8];
+	lock__index_key(k, &(struct fs_lock){.session = l->session, .ticket = l->ticket});
+}
 
-	le64_put(ino, n->ino);
-	for (uint32_t i = 0; i < n->table.waiters.count; i++) {
-		const struct fs_lock *l = &n->table.waiters.v[i];
+static void put_or_delete(struct fs_op *op, const struct fs_key *k, fs_ino ino, bool present)
+{
+	uint8_t value[8];
 
-		if (indexed(l) && !lock_table_waits(to, l)) {
-			lock__index_key(&k, l);
-			txn_delete(&op->m, fs__key_slice(&k));
-		}
-	}
-	for (uint32_t i = 0; i < to->waiters.count; i++) {
-		const struct fs_lock *l = &to->waiters.v[i];
+	le64_put(value, ino);
+	if (present)
+		txn_put_always(&op->m, fs__key_slice(k), slice_of(value, sizeof(value)));
+	else
+		txn_delete(&op->m, fs__key_slice(k));
+}
 
-		if (indexed(l) && !lock_table_waits(&n->table, l)) {
-			lock__index_key(&k, l);
-			txn_put_always(&op->m, fs__key_slice(&k), slice_of(ino, sizeof(ino)));
-		}
+/* Puts or deletes the keys that the waiters of @of have, and those of @other lack. */
+static void add_difference(struct fs_op *op, fs_ino ino, const struct lock_table *of,
+			   const struct lock_table *other, bool present)
+{
+	for (uint32_t i = 0; i < of->waiters.count; i++) {
+		const struct fs_lock *l = &of->waiters.v[i];
+		const struct fs_lock *same =
+			indexed(l) || l->notice == LOCK_RUNG ? lock_table_waiter(other, l) : NULL;
+		struct fs_key k;
+
+		lock__index_key(&k, l);
+		if (indexed(l) && !same)
+			put_or_delete(op, &k, ino, present);
+		lock__bell_key(&k, l);
+		if (l->notice == LOCK_RUNG && (!same || same->notice != LOCK_RUNG))
+			put_or_delete(op, &k, ino, present);
 	}
 }
 
-void lock__index_drop(struct fs *fs, const struct fs_lock *l)
+void lock__add_index(struct fs_op *op, const struct lock_node *n, const struct lock_table *to)
+{
+	add_difference(op, n->ino, &n->table, to, false);
+	add_difference(op, n->ino, to, &n->table, true);
+}
+
+void lock__index_drop(const struct lock_call *c)
 {
 	struct fs_key k;
 	struct fs_op op;
 
-	if (!indexed(l))
+	if (!indexed(&c->want) && !c->was_far)
 		return;
-	fs__op_begin(&op, fs);
-	lock__index_key(&k, l);
+	fs__op_begin(&op, c->fs);
+	lock__index_key(&k, &c->want);
 	txn_delete(&op.m, fs__key_slice(&k));
+	lock__bell_key(&k, &c->want);
+	if (c->was_far && c->want.owner != 0)
+		txn_delete(&op.m, fs__key_slice(&k));
 	(void)fs__op_exec_for(&op, TXN_FOR_RECORDS);
 	fs__op_end(&op);
 }

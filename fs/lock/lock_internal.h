@@ -59,6 +59,7 @@ struct lock_node {
 	bool mending, soon; /* soon: without a pause first */
 	struct lock_notice notice;
 	LIST_HEAD(, lock_call) queued; /* calls of this mount that are waiters in the record */
+	struct lock_call *watcher;     /* the one of them that watches the record; or NULL */
 	UT_hash_handle hh;
 };
 
@@ -92,6 +93,10 @@ struct lock_call {
 	bool queued, pass;     /* pass: goes ahead of waiters */
 	uint64_t begin_ns;
 	uint64_t behind_ns;    /* since when only waiters have been in the way; 0: not */
+	uint64_t behind_session, behind_ticket; /* the first of those waiters */
+	bool was_far;			       /* so its bell may have rung */
+	bool due;			       /* the record has news for it */
+	struct fiber_cond news;
 	uint64_t look_ns;      /* when to look at sessions and for circles again */
 	LIST_ENTRY(lock_call) link;
 };
@@ -119,6 +124,26 @@ typedef int lock_edit_fn(struct lock_call *c, struct lock_table *t);
 int lock__change(struct lock_call *c, lock_edit_fn *edit, bool adds);
 int lock__drop_dead(struct fs *fs, struct lock_node *n); /* what sessions known to be dead left */
 void lock__node_free(struct fs_locks *l, struct lock_node *n);
+
+/* ---- lock_queue.c: how the waiters of a mount learn that it is their turn ---- */
+
+/* In `notice` of a waiter. Older versions write 0 or 1 there. */
+enum { LOCK_NEAR = 0x80, LOCK_FAR, LOCK_RUNG };
+enum lock_way {
+	LOCK_WATCHES, /* the record, for all calls of this mount */
+	LOCK_LISTENS, /* for its bell */
+	LOCK_SLEEPS,  /* until another call of this mount has read or written news for it */
+};
+
+uint8_t lock__place_in_queue(const struct lock_call *c, const struct lock_table *t); /* at its end */
+void lock__move_up(struct lock_table *t);	/* before it is written */
+void lock__wake_waiters(struct lock_node *n);	/* after `table` or `watcher` has changed */
+/* These three: with the turn. The second is true once, when the call begins to pass waiters. */
+enum lock_way lock__way_to_wait(struct lock_call *c);
+bool lock__loses_patience(struct lock_call *c);
+uint64_t lock__wait_end_ns(struct lock_call *c);
+/* Without the turn. 0, ERR_TIMEOUT, ERR_INTERRUPTED, or an error of the store. */
+int lock__wait(struct lock_call *c, enum lock_way way, uint64_t version, uint64_t until_ns);
 
 /* ---- lock_mend.c ---- */
 /* The record may not say what `mine` says: it is mended in the background. */
@@ -148,7 +173,8 @@ bool lock__notice_await(struct fs *fs, fs_ino ino, struct lock_retry *r); /* tru
 /* ---- lock_cycle.c ---- */
 /* The waiters that went and came between two states: what leads from an owner to where it waits. */
 void lock__add_index(struct fs_op *op, const struct lock_node *n, const struct lock_table *to);
-void lock__index_drop(struct fs *fs, const struct fs_lock *l); /* without its record: best effort */
+void lock__index_drop(const struct lock_call *c); /* without its record: best effort */
+void lock__bell_key(struct fs_key *k, const struct fs_lock *l);
 void lock__index_key(struct fs_key *k, const struct fs_lock *l);
 void lock__index_range(struct fs_key *from, struct fs_key *to); /* of all of it */
 bool lock__index_parse(const struct txn_item *it, struct fs_lock *who, fs_ino *ino);

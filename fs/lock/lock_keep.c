@@ -40,13 +40,19 @@ static int add_delegation(struct fs *fs, struct lock_table *t)
 	return lock_table_set(t, &all);
 }
 
+/* A silent mount's delegation conflicts with everything, and must not hold up other readers. */
+static bool is_shared_flock(const struct fs_lock *l)
+{
+	return l->kind == FS_LOCK_FLOCK && l->mode == FS_LOCK_SHARED;
+}
+
 bool lock__delegate(struct lock_call *c, struct lock_table *t)
 {
 	struct fs *fs = c->fs;
 
 	if (!fs->o.keep_locks || !fs->b.watch || fs->closing || !c->granted || c->n->unsure ||
 	    fs->locks->delegations >= FS_LOCK_DELEGATIONS || !lock_table_empty(&c->n->table) ||
-	    t->waiters.count > 0 || !is_cool(fs, c->n->ino))
+	    t->waiters.count > 0 || !is_cool(fs, c->n->ino) || is_shared_flock(&c->want))
 		return false;
 	return add_delegation(fs, t) == 0;
 }
@@ -62,7 +68,7 @@ int lock__change_here(struct lock_call *c, lock_edit_fn *edit)
 	verdict = err ? err : edit(c, &t);
 	n->used_ns = env_mono_ns(c->fs->b.env);
 	if (verdict >= 0 && (verdict == LOCK_UNSETTLED || t.waiters.count > 0 ||
-			     t.held.count > FS_LOCKS_ALONE)) {
+			     t.held.count > FS_LOCKS_ALONE || is_shared_flock(&c->want))) {
 		heat(c->fs, n->ino);
 		lock__give_back(c->fs, n);
 		err = 1;

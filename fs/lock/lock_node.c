@@ -173,6 +173,8 @@ static int take_record(struct lock_node *n, const struct txn_value *v)
 	n->version = err ? FS_LOCK_VERSION_ANY : v->status ? 0 : v->version;
 	if (!err)
 		swap(&n->table, &t);
+	if (!err && n->table.tag != t.tag)
+		lock__wake_waiters(n);
 	lock_table_release(&t);
 	return err;
 }
@@ -291,6 +293,7 @@ static void build(struct fs_op *op, const struct lock_node *n, struct lock_table
 	if (adds)
 		fs__if_inode_usable(op, n->ino);
 	t->tag = env_random(op->fs->b.env);
+	lock__move_up(t);
 	if (lock_table_empty(t)) {
 		txn_delete(&op->m, fs__key_slice(&k));
 	} else {
@@ -308,6 +311,7 @@ static void changed(struct lock_node *n, struct lock_table *t, struct lock_table
 	swap(&n->mine, mine);
 	n->version = FS_LOCK_VERSION_ANY;
 	n->unsure = false;
+	lock__wake_waiters(n);
 }
 
 /* One look and, where needed, one transaction. 1: again. */

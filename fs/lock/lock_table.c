@@ -141,12 +141,12 @@ bool lock_table_covers(const struct lock_table *t, const struct fs_lock *l)
 	return false;
 }
 
-bool lock_table_waits(const struct lock_table *t, const struct fs_lock *l)
+const struct fs_lock *lock_table_waiter(const struct lock_table *t, const struct fs_lock *l)
 {
 	for (uint32_t i = 0; i < t->waiters.count; i++)
 		if (t->waiters.v[i].session == l->session && t->waiters.v[i].ticket == l->ticket)
-			return true;
-	return false;
+			return &t->waiters.v[i];
+	return NULL;
 }
 
 /* ---- changing ---- */

@@ -61,7 +61,14 @@ bool lock_table_holds(const struct lock_table *t, const struct fs_lock *l);
 /* Does it hold all of it, in this mode? */
 bool lock_table_covers(const struct lock_table *t, const struct fs_lock *l);
 
-bool lock_table_waits(const struct lock_table *t, const struct fs_lock *l); /* by session and ticket */
+/* The waiter with the session and the ticket of @l; or NULL. */
+const struct fs_lock *lock_table_waiter(const struct lock_table *t, const struct fs_lock *l);
+
+static inline bool lock_table_waits(const struct lock_table *t, const struct fs_lock *l)
+{
+	return lock_table_waiter(t, l) != NULL;
+}
+
 int lock_table_wait(struct lock_table *t, const struct fs_lock *want); /* ERR_TOO_BIG, ERR_NOMEM */
 /* The waiter goes; false: there is none. */
 bool lock_table_leave(struct lock_table *t, uint64_t session, uint64_t ticket);

@@ -83,6 +83,23 @@ test_a_try_does_not_wait_for_a_frozen_mount() {
 	[ $rc -eq 0 ]
 	until_true 10 flock -n "$MNT/held" true
 }
+test_a_second_reader_does_not_wait_for_a_frozen_mount() {
+	local pid session rc=0
+	store
+	pid=$(pgrep -f "paxfs mount $EP $MNT2" | head -n 1)
+	session=$(session_of "$MNT2")
+	mkfifo "$T/go"
+	# shellcheck disable=SC2016
+	flock -s "$MNT2/readers" sh -c ': >"$0/reading"; read -r _ <"$0/go"' "$T" &
+	until_true 10 test -e "$T/reading"
+	signal_now STOP "$pid"
+	flock -sn "$MNT/readers" true || rc=$?
+	kill -CONT "$pid"
+	echo >"$T/go"
+	wait $!
+	[ $rc -eq 0 ]
+	[ "$(session_of "$MNT2")" = "$session" ]
+}
 test_one_after_the_other_in_a_script() { # a lock is free when the command that held it has returned
 	for i in $(seq 30); do
 		flock -n "$MNT/script" -c "echo $i >>'$MNT/script.log'"

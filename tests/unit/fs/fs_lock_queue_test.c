@@ -1,0 +1,148 @@
+/* Long queues for one lock: what a hand-over costs, and who notices a silent waiter. */
+#include "base/mem.h"
+#include "tests/lib/lock_case.h"
+
+#define MOMENT_NS (200 * NS_PER_US)
+#define WAITERS	  256u
+
+struct queue {
+	struct fsx_mount *holder;
+	fs_ino f;
+	struct fs_lock held;
+	unsigned count;
+	struct waiting w[WAITERS];
+};
+
+/* Waiter i is on mount i modulo @mounts. With 0 mounts, all are on that of the holder. */
+static struct queue *queue_up(struct fsx_mount *m, uint8_t kind, unsigned count, unsigned mounts)
+{
+	struct queue *q = mem_must_alloc(sizeof(*q));
+	struct fs_lock l = {.kind = kind, .mode = EX, .end = UINT64_MAX, .owner = 1};
+	struct fsx_mount *all[WAITERS] = {m};
+	static unsigned serial;
+	char name[] = {(char)('a' + serial++ % 26), 0};
+
+	m->x->delay_ns = 0;
+	for (unsigned i = 0; i < mounts; i++)
+		all[i] = other(m);
+	*q = (struct queue){m, fsc_file(m, ROOT, name, ""), l, .count = count};
+	CHECK_OK(set(m, q->f, l));
+	for (unsigned i = 0; i < count; i++) {
+		l.owner++;
+		start(&q->w[i], all[mounts ? i % mounts : 0], q->f, l);
+		pass(MOMENT_NS);
+	}
+	return q;
+}
+
+static void hand_to(struct queue *q, unsigned next, uint64_t within_ns)
+{
+	CHECK_FALSE(q->w[next].done);
+	CHECK_OK(fs_lock_release(q->holder->fs, q->f, q->held.kind, q->held.owner));
+	pass(within_ns);
+	CHECK_TRUE(q->w[next].done);
+	CHECK_OK(q->w[next].err);
+	q->holder = q->w[next].m;
+	q->held = q->w[next].l;
+}
+
+static void drain(struct queue *q, unsigned next)
+{
+	for (; next < q->count; next++)
+		hand_to(q, next, MOMENT_NS);
+	CHECK_OK(fs_lock_release(q->holder->fs, q->f, q->held.kind, q->held.owner));
+	expect_nothing_left(q->holder);
+	mem_free(q);
+}
+
+static uint64_t cost(struct fsx_mount *m, uint8_t kind, unsigned count, unsigned mounts)
+{
+	struct queue *q = queue_up(m, kind, count, mounts < count ? mounts : count);
+	uint64_t before = m->x->execs + m->x->watches, requests;
+
+	hand_to(q, 0, MOMENT_NS);
+	requests = m->x->execs + m->x->watches - before;
+	drain(q, 1);
+	return requests;
+}
+
+FSC_CASE(a_hand_over_costs_the_same_with_any_queue)
+{
+	static const unsigned mounts[] = {0, 1, 2, WAITERS};
+
+	keeping = m->fs->o.keep_locks = false;
+	for (unsigned i = 0; i < sizeof(mounts) / sizeof(mounts[0]); i++)
+		for (uint8_t kind = FS_LOCK_FLOCK; kind <= FS_LOCK_POSIX; kind++)
+			CHECK_U64_EQ(cost(m, kind, WAITERS, mounts[i]), cost(m, kind, 4, mounts[i]));
+}
+
+LOCK_CASE(the_queue_moves_up_past_waiters_that_leave)
+{
+	struct queue *q = queue_up(m, FS_LOCK_FLOCK, 9, 3);
+
+	for (unsigned i = 0; i < 5; i++) {
+		fs_lock_interrupt(&q->w[i].w);
+		pass(MOMENT_NS);
+		CHECK_ERR(q->w[i].err, ERR_INTERRUPTED);
+	}
+	drain(q, 5);
+}
+
+LOCK_CASE(a_far_waiter_passes_dead_ones)
+{
+	struct queue *q = queue_up(m, FS_LOCK_FLOCK, 6, 6);
+
+	for (unsigned i = 0; i < 4; i++)
+		end_session(q->w[i].m);
+	hand_to(q, 4, 2 * FS_LOCK_WATCH_NS);
+	drain(q, 5);
+}
+
+/* 0.6.0 writes 0 there, and rings no bell when it leaves. */
+static void older_waiters_make_nobody_far(void)
+{
+	struct lock_call c = {.want = posix(9, EX, 0, 0)};
+	struct lock_table t;
+
+	lock_table_init(&t);
+	for (uint8_t i = 1; i <= 4; i++) {
+		struct fs_lock w = posix(i, EX, 0, 0);
+
+		CHECK_INT_EQ(lock__place_in_queue(&c, &t), LOCK_NEAR);
+		w.ticket = i;
+		w.notice = i <= 2 ? 0 : LOCK_NEAR;
+		CHECK_OK(lock_table_wait(&t, &w));
+	}
+	CHECK_INT_EQ(lock__place_in_queue(&c, &t), LOCK_FAR);
+	lock_table_release(&t);
+}
+
+FSC_CASE(a_silent_reader_holds_up_no_other)
+{
+	fs_ino f = fsc_file(m, ROOT, "f", ""), g = fsc_file(m, ROOT, "g", "");
+	struct fsx_mount *silent;
+	uint64_t began_ns;
+
+	keeping = m->fs->o.keep_locks = true;
+	silent = other(m);
+	CHECK_OK(flock_as(silent, f, 1, SH));
+	CHECK_OK(flock_as(silent, g, 1, EX)); /* with a delegation */
+	CHECK_OK(flock_as(silent, g, 1, SH));
+	fsx_kill(silent);
+	began_ns = m->x->now_ns;
+	CHECK_OK(flock_as(m, f, 1, SH));
+	CHECK_OK(flock_as(m, g, 1, SH));
+	CHECK_TRUE(m->x->now_ns - began_ns < FS_LOCK_RECALL_NS);
+	CHECK_ERR(flock_as(m, f, 1, EX), ERR_WOULD_BLOCK);
+}
+
+static const struct check_test tests[] = {
+	CHECK_TEST(a_hand_over_costs_the_same_with_any_queue),
+	CHECK_TEST(the_queue_moves_up_past_waiters_that_leave),
+	CHECK_TEST(the_queue_moves_up_past_waiters_that_leave_kept),
+	CHECK_TEST(a_far_waiter_passes_dead_ones),
+	CHECK_TEST(a_far_waiter_passes_dead_ones_kept),
+	CHECK_TEST(older_waiters_make_nobody_far),
+	CHECK_TEST(a_silent_reader_holds_up_no_other),
+};
+CHECK_MAIN(tests)

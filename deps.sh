@@ -19,7 +19,7 @@ packages_dist=(g++ liblzma-dev libutf8proc-dev)
 packages_csi=(libnghttp2-dev libprotobuf-c-dev protobuf-c-compiler libcurl4-openssl-dev dpkg-dev mmdebstrap)
 packages_test=(
 	clang libclang-rt-dev clang-tidy cppcheck lintian tmux
-	libcunit1-dev shellcheck spin sqlite3 jq acl attr libcap2-bin rsync iproute2 procps faketime strace
+	libcunit1-dev liblmdb-dev shellcheck spin sqlite3 jq acl attr libcap2-bin rsync iproute2 procps faketime strace
 	chromium chromium-driver libarchive-tools zstd systemd-container
 	curl prometheus e2fsprogs xfsprogs btrfs-progs time mkdocs
 )

@@ -10,8 +10,9 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/logger.h"
+#include "base/proc.h"
 #include "base/u64.h"
-#include "mount/mount_status.h"
+#include "mount/mount_threads.h"
 
 #define WARN_EVERY_NS (600 * NS_PER_S)
 #define PEAK_APPENDS  64u /* after so many, no write from before a truncation is under way */
@@ -49,11 +50,11 @@ static int find_call(struct mount_pages *p, const struct mount_part *w, struct m
 	bool may_be_later_part = follows(p, w) && p->append.last.may_continue;
 	int err;
 
-	if (w->thread == 0 || !mount__may_trace())
+	if (w->thread == 0 || !proc_may_trace())
 		return ERR_NOT_FOUND;
 	if (caller_waits(p, w))
 		return mount__write_call_peek(p->mount, w, call);
-	if (w->thread == p->append.unseen_thread && !mount__write_call_affords(p->mount, w->thread))
+	if (w->thread == p->append.unseen_thread && !mount__thread_affords(p->mount, w->thread))
 		return ERR_NOT_FOUND;
 	err = mount__write_call_read(p->mount, w, call);
 	if (err == ERR_NOT_FOUND)
@@ -100,7 +101,7 @@ static int look(struct mount_pages *p, const struct mount_part *w, struct fs_wri
 	int err = find_call(p, w, &call);
 
 	if (!call.flag && !is_look_due(p, w, how))
-		mount__write_call_pay(p->mount, w->thread, began_ns);
+		mount__thread_pay(p->mount, w->thread, began_ns);
 	if (err)
 		return err;
 	if (call.flag) {
@@ -126,7 +127,7 @@ static bool needs_look(struct mount_pages *p, const struct mount_part *w, struct
 		return true;
 	goes_on = !how->append && follows(p, w) && p->append.last.is_unchecked &&
 		  p->flushes == p->append.last.flushes;
-	if (!(goes_on || (at_end && !may_pend)) || mount__write_call_affords(p->mount, w->thread))
+	if (!(goes_on || (at_end && !may_pend)) || mount__thread_affords(p->mount, w->thread))
 		return true;
 	how->if_at_end = at_end && !how->append;
 	return false;

@@ -2,6 +2,7 @@
 #ifndef PAXFS_MOUNT_MOUNT_APPEND_H
 #define PAXFS_MOUNT_MOUNT_APPEND_H
 
+#include "base/proc.h"
 #include "mount/cache/mount_pages.h"
 
 #ifndef RWF_NOAPPEND
@@ -38,13 +39,11 @@ struct mount_write_call {
 	bool has_head;	 /* with a flag: the call's data begins as the part does */
 };
 
+/* False: @call is no write. */
+bool mount__write_call_of(const struct proc_call *call, struct mount_write_call *out);
 /* Both may wait. ERR_NOT_FOUND: /proc shows no write call of the part's thread. ERR_INTERRUPTED.
  * The first runs on the loop, so the thread must be known to wait for the answer. */
 int mount__write_call_peek(struct mount *mt, const struct mount_part *w, struct mount_write_call *out);
 int mount__write_call_read(struct mount *mt, const struct mount_part *w, struct mount_write_call *out);
-/* Has @thread a budget for an optional look? The second charges it the time since @began_ns. */
-bool mount__write_call_affords(struct mount *mt, pid_t thread);
-void mount__write_call_pay(struct mount *mt, pid_t thread, uint64_t began_ns);
-void mount__write_call_release(struct mount *mt);
 
 #endif

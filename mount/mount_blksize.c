@@ -1,10 +1,8 @@
 #include "mount/mount_blksize.h"
 
-#include <fcntl.h>
 #include <linux/fuse.h>
-#include <stdio.h>
-#include <unistd.h>
 
+#include "base/proc.h"
 #include "mount/cache/mount_pages.h"
 
 #define READER_BYTES (2 * BLOCK_SIZE)
@@ -14,19 +12,12 @@
 /* These read files from end to end, in pieces of st_blksize. */
 static bool is_streamer(uint32_t thread)
 {
-	static const char *const names[] = {"cat\n",	 "cmp\n", "cp\n",   "diff\n",
-					    "install\n", "mv\n",  "split\n"};
-	char path[32], name[MOUNT_CALLER_NAME + 1] = "";
-	int fd;
+	static const char *const names[] = {"cat", "cmp", "cp", "diff", "install", "mv", "split"};
+	struct proc_status status;
 
-	snprintf(path, sizeof(path), "/proc/%u/comm", thread);
-	fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		return false;
-	(void)!read(fd, name, sizeof(name) - 1);
-	close(fd);
+	(void)proc_status((pid_t)thread, &status, NULL);
 	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
-		if (strcmp(name, names[i]) == 0)
+		if (strcmp(status.name, names[i]) == 0)
 			return true;
 	return false;
 }

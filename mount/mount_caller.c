@@ -9,21 +9,11 @@
 #include <linux/capability.h>
 #include <linux/fuse.h>
 #include <signal.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <unistd.h>
 
+#include "base/proc.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/mount_ids.h"
 #include "mount/mount_rights.h"
-#include "mount/mount_status.h"
-
-bool mount__proc_is_ours(void)
-{
-	char self[16] = "";
-
-	return readlink("/proc/self", self, sizeof(self) - 1) > 0 && strtol(self, NULL, 10) == getpid();
-}
 
 /* Requests count threads as the mount's pid namespace does, and have 0 for those outside. */
 pid_t mount__caller_pid(fuse_req_t req)
@@ -70,35 +60,61 @@ static bool kernel_found_member(uint32_t gid)
 	return p && p->inode->mode & S_ISGID && p->inode->gid == gid && p->outsider != h->uid;
 }
 
-static const char *caller_status(fuse_req_t req, struct buf *text)
+/* ---- the caller's status in /proc ---- */
+
+static bool read_status(const struct mount_request *r, struct proc_status *s, struct buf *groups)
 {
-	return mount__status_read(mount__caller_pid(req), text);
+	const struct fuse_in_header *h = r->buf.mem;
+
+	return proc_status(r->mount->own_proc ? (pid_t)h->pid : 0, s, groups) == PROC_SEEN;
 }
 
-static bool status_has_group(fuse_req_t req, const char *status, uint32_t gid)
+/* overlayfs and nfsd act with credentials that /proc does not show. Their ids differ from those of
+ * the thread, or they are root's. With -o idmap, most requests have no ids. */
+enum mount_powers mount__caller_powers(uint64_t *capabilities, struct buf *groups)
 {
-	struct buf groups = BUF_INIT;
-	bool found = fuse_req_ctx(req)->gid == gid;
+	const struct mount_request *r = mount__request();
+	const struct fuse_in_header *h = r->buf.mem;
+	struct proc_status s;
+	bool shown = read_status(r, &s, groups) &&
+		     (h->uid == FS_NO_ID || (s.uid == h->uid && s.gid == h->gid));
 
-	mount__status_groups(status, &groups);
-	for (size_t at = 0; !found && at < groups.len; at += sizeof(gid))
-		found = memcmp(groups.data + at, &gid, sizeof(gid)) == 0;
-	buf_release(&groups);
-	return found;
+	*capabilities = 0;
+	if (groups && !shown)
+		buf_reset(groups);
+	if (groups)
+		buf_must(groups);
+	if (!shown)
+		return POWERS_HIDDEN;
+	if (!mount__ids_are_ours((pid_t)h->pid))
+		return POWERS_ELSEWHERE;
+	*capabilities = s.capabilities;
+	return POWERS_KNOWN;
 }
+
+static bool lists(const struct buf *groups, uint32_t gid)
+{
+	for (size_t at = 0; at < groups->len; at += sizeof(gid))
+		if (memcmp(groups->data + at, &gid, sizeof(gid)) == 0)
+			return true;
+	return false;
+}
+
+/* ---- writes and set-id bits ---- */
 
 static bool in_group(void *ctx, uint32_t gid)
 {
 	struct mount_caller *c = ctx;
-	struct buf text = BUF_INIT;
+	struct buf groups = BUF_INIT;
+	struct proc_status s;
 	bool found;
 
 	if (fuse_req_ctx(c->req)->gid == gid)
 		return true;
 	if (c->writer.groups_unknown)
 		return kernel_found_member(gid);
-	found = status_has_group(c->req, caller_status(c->req, &text), gid);
-	buf_release(&text);
+	found = proc_status(mount__caller_pid(c->req), &s, &groups) == PROC_SEEN && lists(&groups, gid);
+	buf_release(&groups);
 	return found;
 }
 
@@ -151,106 +167,80 @@ const struct fs_writer *mount__writer(struct mount_caller *c, fuse_req_t req,
 	return &c->writer;
 }
 
-/* ---- the caller's status in /proc ---- */
-
-static const char *request_status(const struct mount_request *r, struct buf *text)
+/* Without its capabilities, root is taken to have all. */
+static bool has_capability(enum mount_powers powers, uint64_t capabilities, unsigned cap)
 {
-	const struct fuse_in_header *h = r->buf.mem;
+	const struct fuse_in_header *h = mount__request()->buf.mem;
 
-	return mount__status_read(r->mount->own_proc ? (pid_t)h->pid : 0, text);
-}
-
-/* In the mount's user namespace. Without a status, root is taken to have all. */
-static bool has_capability(fuse_req_t req, const char *status, unsigned cap)
-{
-	const char *line = strstr(status, "\nCapEff:");
-
-	if (!*status)
-		return fuse_req_ctx(req)->uid == 0;
-	return line && strtoull(line + 8, NULL, 16) >> cap & 1 &&
-	       mount__ids_are_ours(mount__caller_pid(req));
-}
-
-static uint64_t signal_set(const char *status, const char *field)
-{
-	const char *line = strstr(status, field);
-
-	return line ? strtoull(line + strlen(field), NULL, 16) : 0;
-}
-
-/* The kernel turns a fatal signal into SIGKILL for each thread. A thread that has taken it
- * closes its files after it has given up its memory. */
-static bool survives(const char *status)
-{
-	return strstr(status, "\nSigPnd:") && strstr(status, "\nVmSize:") &&
-	       !(signal_set(status, "\nSigPnd:") >> (SIGKILL - 1) & 1);
-}
-
-bool mount__caller_survives(fuse_req_t req)
-{
-	struct buf text = BUF_INIT;
-	bool lives = survives(caller_status(req, &text));
-
-	buf_release(&text);
-	return lives;
-}
-
-bool mount__caller_is_killed(const struct mount_request *r)
-{
-	struct buf text = BUF_INIT;
-	const char *status = request_status(r, &text);
-	bool killed = strstr(status, "\nSigPnd:") && !survives(status);
-
-	buf_release(&text);
-	return killed;
-}
-
-bool mount__caller_goes_on(const struct mount_request *r)
-{
-	static const int enders[] = {SIGHUP, SIGINT, SIGQUIT, SIGABRT, SIGTERM, SIGTSTP};
-	struct buf text = BUF_INIT;
-	const char *status = request_status(r, &text);
-	bool goes_on = survives(status);
-	uint64_t pending = signal_set(status, "\nSigPnd:") | signal_set(status, "\nShdPnd:");
-
-	for (size_t i = 0; i < sizeof(enders) / sizeof(enders[0]); i++)
-		if (pending >> (enders[i] - 1) & 1)
-			goes_on = false;
-	buf_release(&text);
-	return goes_on;
-}
-
-bool mount__caller_name(const struct mount_request *r, char name[MOUNT_CALLER_NAME])
-{
-	struct buf text = BUF_INIT;
-	bool found = sscanf(request_status(r, &text), "Name: %15[^\n]", name) == 1;
-
-	buf_release(&text);
-	return found;
+	return powers == POWERS_HIDDEN ? h->uid == 0 : capabilities >> cap & 1;
 }
 
 /* May the caller keep set-group-id of that group? The kernel's judgement comes second, because it
  * goes by the group that the kernel saw last. */
 bool mount__caller_keeps_setgid(void *ctx, uint32_t gid)
 {
-	fuse_req_t req = ctx;
-	struct buf text = BUF_INIT;
-	const char *status = caller_status(req, &text);
-	bool keeps = status_has_group(req, status, gid) || has_capability(req, status, CAP_FSETID);
+	const struct fuse_ctx *who = fuse_req_ctx(ctx);
+	struct buf groups = BUF_INIT;
+	uint64_t capabilities;
+	enum mount_powers powers = mount__caller_powers(&capabilities, &groups);
+	bool keeps = who->gid == gid || lists(&groups, gid) ||
+		     has_capability(powers, capabilities, CAP_FSETID);
 
 	if (mount__request()->mount->features.setxattr_ext &&
-	    (!*status || fuse_req_ctx(req)->uid == FS_NO_ID ||
-	     (!keeps && !mount__ids_are_ours(mount__caller_pid(req)))))
+	    (powers == POWERS_HIDDEN || who->uid == FS_NO_ID || (!keeps && powers == POWERS_ELSEWHERE)))
 		keeps = !mount__request()->kills_setgid;
-	buf_release(&text);
+	buf_release(&groups);
 	return keeps;
 }
 
-bool mount__caller_is_admin(fuse_req_t req)
+bool mount__caller_is_admin(void)
 {
-	struct buf text = BUF_INIT;
-	bool is_admin = has_capability(req, caller_status(req, &text), CAP_SYS_ADMIN);
+	uint64_t capabilities;
+	enum mount_powers powers = mount__caller_powers(&capabilities, NULL);
 
-	buf_release(&text);
-	return is_admin;
+	return has_capability(powers, capabilities, CAP_SYS_ADMIN);
+}
+
+/* ---- signals, which are read afresh each time ---- */
+
+/* The kernel turns a fatal signal into SIGKILL for each thread. A thread that has taken it
+ * closes its files after it has given up its memory. */
+static bool survives(const struct proc_status *s)
+{
+	return s->has_memory && !(s->pending >> (SIGKILL - 1) & 1);
+}
+
+bool mount__caller_survives(const struct mount_request *r)
+{
+	struct proc_status s;
+
+	return read_status(r, &s, NULL) && survives(&s);
+}
+
+bool mount__caller_is_killed(const struct mount_request *r)
+{
+	struct proc_status s;
+
+	return read_status(r, &s, NULL) && !survives(&s);
+}
+
+bool mount__caller_goes_on(const struct mount_request *r)
+{
+	static const int enders[] = {SIGHUP, SIGINT, SIGQUIT, SIGABRT, SIGTERM, SIGTSTP};
+	struct proc_status s;
+	bool goes_on = read_status(r, &s, NULL) && survives(&s);
+
+	for (size_t i = 0; i < sizeof(enders) / sizeof(enders[0]); i++)
+		if ((s.pending | s.shared_pending) >> (enders[i] - 1) & 1)
+			goes_on = false;
+	return goes_on;
+}
+
+bool mount__caller_name(const struct mount_request *r, char name[PROC_NAME_SIZE])
+{
+	struct proc_status s;
+	bool found = read_status(r, &s, NULL);
+
+	memcpy(name, s.name, PROC_NAME_SIZE);
+	return found;
 }

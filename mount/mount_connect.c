@@ -31,6 +31,8 @@ static void session_ended(void *ctx, const struct fs_session_report *r)
 		 mt->cfg->mountpoint, (unsigned long long)r->was, (unsigned long long)r->now,
 		 r->locks, r->files, r->orphans, r->calls);
 	mount__attrs_expire_all(mt);
+	if (!mt->stopping && mt->poll)
+		mount__fence_search(mt);
 }
 
 static void rescued(void *ctx)

@@ -9,6 +9,7 @@
 #include "base/u64.h"
 #include "mount/cache/mount_late.h"
 #include "mount/cache/mount_pages.h"
+#include "mount/fence/mount_fence.h"
 #include "mount/mount_calls.h"
 #include "mount/views/mount_views.h"
 
@@ -67,6 +68,8 @@ void mount__fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t offset, of
 		struct mount_change c;
 
 		err = mount__change_begin(&c, ino);
+		if (!err)
+			err = mount__fence_spoiled(fuse_req_userdata(req), fi->fh);
 		if (!err)
 			err = fs_fallocate(mount__file_of(fi), m, from, to - from, w);
 		stale = err ? hole : mount__hole_stale(c.pages, hole);
@@ -209,6 +212,8 @@ void mount__copy_file_range(fuse_req_t req, fuse_ino_t ino_in, off_t off_in,
 		err = ERR_UNSUPPORTED;
 	} else if (off_in >= 0 && off_out >= 0 && flags == 0) {
 		err = mount__change_begin(&c, ino_out);
+		if (!err)
+			err = mount__fence_spoiled(fuse_req_userdata(req), fi_out->fh);
 		if (!err)
 			err = fs_copy_range(mount__file_of(fi_in), (uint64_t)off_in,
 					    mount__file_of(fi_out), to.from, to.to - to.from, w,

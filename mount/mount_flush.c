@@ -21,7 +21,7 @@ static int flush_for_close(fuse_req_t req, struct fs_file *f)
 
 	(void)mount__fs_of(req);
 	while ((err = fs_flush(f)) == ERR_INTERRUPTED && !mt->stopping &&
-	       env_mono_ns(loop_env(mt->loop)) < end_ns && mount__caller_survives(req)) {
+	       env_mono_ns(loop_env(mt->loop)) < end_ns && mount__caller_survives(mount__request())) {
 		fiber_interrupt_clear();
 		mount__interrupted(mt, fiber_self());
 	}
@@ -86,6 +86,7 @@ bool mount__outlasts_signal(struct mount_request *r)
 void mount__op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
 {
 	const struct mount *mt = fuse_req_userdata(req);
+	int err;
 
 	(void)ino;
 	(void)datasync;
@@ -96,7 +97,8 @@ void mount__op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_f
 	(void)mount__fs_of(req);
 	if (mt->cfg->options->cache_close && mt->state->head->trail.unstored)
 		mount__request_never_again(mount__request());
-	mount__reply_err(req, fs_fsync(mount__file_of(fi)));
+	err = fs_fsync(mount__file_of(fi));
+	mount__reply_err(req, err ? err : mount__fence_spoiled(mt, fi->fh));
 }
 
 /* Without cache=fsync, names are durable when their call returns. */

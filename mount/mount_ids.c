@@ -4,33 +4,33 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/proc.h"
 #include "mount/mount_row.h"
-#include "mount/mount_status.h"
 
 struct fuse_ctx mount__ids_of(const struct mount *mt, const struct fuse_in_header *h)
 {
 	struct fuse_ctx who = {.uid = h->uid, .gid = h->gid};
-	struct buf text = BUF_INIT;
-	const char *status;
+	struct proc_status s;
 
-	if (who.uid != FS_NO_ID || !mt->own_proc)
-		return who;
-	status = mount__status_read((pid_t)h->pid, &text);
 	/* A thread of the kernel, such as nfsd, shows as root, for whomever it works. */
-	if (strstr(status, "\nVmSize:")) {
-		who.uid = mount__status_id(status, "\nUid:");
-		who.gid = mount__status_id(status, "\nGid:");
-	}
-	buf_release(&text);
+	if (who.uid == FS_NO_ID && mt->own_proc &&
+	    proc_status((pid_t)h->pid, &s, NULL) == PROC_SEEN && s.has_memory)
+		who = (struct fuse_ctx){.uid = s.uid, .gid = s.gid};
 	return who;
+}
+
+static const char *read_map(pid_t thread, const char *map, struct buf *text)
+{
+	(void)proc_read(thread, map, text);
+	return proc_text(text);
 }
 
 /* Everybody may read the maps, but not the link to the namespace. */
 bool mount__ids_are_ours(pid_t thread)
 {
 	struct buf ours = BUF_INIT, theirs = BUF_INIT;
-	const char *map = mount__proc_read(getpid(), "uid_map", &ours);
-	bool same = *map ? strcmp(map, mount__proc_read(thread, "uid_map", &theirs)) == 0
+	const char *map = read_map(getpid(), "uid_map", &ours);
+	bool same = *map ? strcmp(map, read_map(thread, "uid_map", &theirs)) == 0
 			 : access("/proc/self/uid_map", F_OK) != 0;
 
 	buf_release(&ours);
@@ -41,7 +41,7 @@ bool mount__ids_are_ours(pid_t thread)
 uint32_t mount__id_inside(pid_t thread, const char *map, uint32_t id)
 {
 	struct buf text = BUF_INIT;
-	const char *line = mount__proc_read(thread, map, &text);
+	const char *line = read_map(thread, map, &text);
 	uint32_t found = FS_NO_ID;
 
 	for (char *end; found == FS_NO_ID; line = end) {

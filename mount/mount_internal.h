@@ -9,6 +9,7 @@
 #include "base/block_cache.h"
 #include "base/fiber_group.h"
 #include "base/list.h"
+#include "base/proc.h"
 #include "base/trace.h"
 #include "fs/fs.h"
 #include "kv/kv.h"
@@ -67,14 +68,6 @@ struct mount_backoff { /* mount_attrs.c: calls had to wait for timeouts */
 	uint32_t waits;
 };
 
-#define MOUNT_IO_FILES 16u
-struct mount_io_file { /* mount_kernel.c: /proc/TID/io */
-	pid_t thread; /* 0: none */
-	int fd;
-	int call_fd;	  /* /proc/TID/syscall */
-	uint64_t paid_ns; /* when the looks into that file will have had only their share of time */
-};
-
 struct mount_metrics { /* mount_metrics.c */
 	struct exporter *exporter; /* of the option metrics=; or NULL */
 	struct console_mount *console;
@@ -111,7 +104,7 @@ struct mount {
 	bool closing;	   /* it closes the file system */
 	bool several_cpus; /* a caller can run while the loop stays awake */
 	uint64_t awake_end_ns;
-	bool own_proc;	   /* see mount__proc_is_ours */
+	bool own_proc;	   /* /proc shows the pid namespace of this process */
 	uint64_t device; /* st_dev, once mounted */
 	pid_t watchdog;	 /* not positive: none */
 	bool is_first;	 /* this server has answered INIT */
@@ -166,7 +159,6 @@ struct mount {
 		uint64_t changes;	/* of files, by this mount; see mount__pages_answer */
 		uint32_t writes_waiting; /* for a refresh */
 		bool no_handles;	/* this process may not open files by number */
-		struct mount_io_file io_files[MOUNT_IO_FILES];
 	} pages;
 	struct { /* mount_late.c */
 		uint64_t serial;   /* of the last request */
@@ -180,7 +172,7 @@ struct mount {
 	} late;
 	struct block_cache copies; /* this and the next: mount_write_back.c */
 	struct mount_hashes hashes;
-	struct mount_writer *writers; /* mount_write_call.c */
+	struct mount_thread *threads; /* mount_threads.c */
 	struct mount_calls *calls; /* mount_calls.h */
 	struct mount_views *views; /* mount_views.h */
 
@@ -237,6 +229,7 @@ struct mount_request {
 	bool kills_setgid;   /* a SETXATTR, by the kernel's judgement of its caller */
 	uint64_t serial;	 /* this and the next: mount_late.c */
 	uint64_t writes_back;	 /* pages of this node; or 0 */
+	uint64_t losses;	 /* of the fence, when it let this open pass */
 	struct mount_view *view; /* NULL: the live tree */
 	struct mount_view_use use;
 	struct mount_answer *answer; /* in the record, during the operation; or NULL */
@@ -449,18 +442,25 @@ void mount__inval_run(struct mount_inval *iv, void (*work)(void *ctx), void (*do
 		      void *ctx);
 
 /* Work on such a thread that a fiber may stop waiting for. It is the first member of a zeroed
- * allocation, which is freed when the work has ended and the fiber has left it. */
+ * allocation, which is freed when the work has ended, and its starter and all joiners have left it. */
 struct mount_job {
 	struct mount *mount;
 	void (*work)(struct mount_job *job);
-	_Atomic pid_t thread; /* 0: it has not begun */
-	bool done, left;
+	void (*release)(struct mount_job *job); /* frees what it owns; or NULL */
+	_Atomic pid_t thread;			/* 0: it has not begun */
+	uint32_t users;
+	bool done;
 	struct fiber_cond ended;
 };
 void mount__job_start(struct mount_inval *iv, struct mount_job *job,
 		      void (*work)(struct mount_job *job));
+void mount__job_join(struct mount_job *job);
 bool mount__job_wait(struct mount_job *job, uint64_t ns); /* true: it is done. 0: no limit */
+/* For work in /proc, which counts @steps up; NULL if it has only one. No signal ends this wait, nor
+ * does slow progress. False: the thread has been blocked in one step for 5 s. */
+bool mount__job_await(struct mount_job *job, const _Atomic uint64_t *steps);
 void mount__job_leave(struct mount_job *job);
+char mount__job_state(const struct mount_job *job); /* of its thread, as in proc(5); 0: unknown */
 
 /* ---- mount_inodes.c: what the kernel knows ---- */
 
@@ -517,16 +517,21 @@ void mount__forget_free(struct mount_forget *f); /* after mount__inval_free; tak
 void mount__inodes_describe(const struct mount *mt, char *out, size_t size);
 
 /* ---- mount_caller.c ---- */
-bool mount__proc_is_ours(void);	     /* /proc shows the pid namespace of this process */
 pid_t mount__caller_pid(fuse_req_t req); /* its thread in /proc; 0: it has none there */
-bool mount__caller_is_admin(fuse_req_t req);
+enum mount_powers {
+	POWERS_HIDDEN,	  /* /proc shows neither groups nor capabilities of the call */
+	POWERS_ELSEWHERE, /* in another user namespace, capabilities count only for some inodes */
+	POWERS_KNOWN,
+};
+/* These three: from an operation. Appends to the empty @groups, which may be NULL. */
+enum mount_powers mount__caller_powers(uint64_t *capabilities, struct buf *groups);
+bool mount__caller_is_admin(void);
 bool mount__caller_keeps_setgid(void *ctx, uint32_t gid); /* @ctx: the request of a SETXATTR */
-bool mount__caller_survives(fuse_req_t req); /* it is known to be neither killed nor exiting */
 /* These are false for a caller that /proc does not show. */
-#define MOUNT_CALLER_NAME 16
+bool mount__caller_survives(const struct mount_request *r); /* it is neither killed nor exiting */
 bool mount__caller_is_killed(const struct mount_request *r);
 bool mount__caller_goes_on(const struct mount_request *r); /* no signal asks it to end or stop */
-bool mount__caller_name(const struct mount_request *r, char name[MOUNT_CALLER_NAME]);
+bool mount__caller_name(const struct mount_request *r, char name[PROC_NAME_SIZE]);
 /* Whether the caller of a write may leave set-id bits as they are; and who it is, if not. */
 struct mount_caller {
 	fuse_req_t req;

@@ -10,11 +10,14 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/check.h"
+#include "base/err.h"
 #include "base/mem.h"
 #include "mount/mount_internal.h"
 #include "net/work_queue.h"
 
 #define THREADS_MAX 64u
+#define BLOCKED_NS  (5 * NS_PER_S) /* /proc waits for a process in exec, which may wait for us */
 
 struct inval_item {
 	void (*work)(void *ctx);
@@ -79,7 +82,7 @@ static void item_ends(struct work_item *w)
 	if (!it->pool->ended)
 		it->tell(it->ctx);
 	else if (it->tell == job_ends)
-		mem_free(it->ctx);
+		mount__job_leave(it->ctx);
 	mem_free(it);
 }
 
@@ -137,8 +140,7 @@ static void job_ends(void *ctx)
 
 	job->done = true;
 	fiber_cond_broadcast(&job->ended);
-	if (job->left)
-		mem_free(job);
+	mount__job_leave(job);
 }
 
 void mount__job_start(struct mount_inval *iv, struct mount_job *job,
@@ -146,6 +148,7 @@ void mount__job_start(struct mount_inval *iv, struct mount_job *job,
 {
 	job->mount = iv->mount;
 	job->work = work;
+	job->users = 2; /* the starter and the thread */
 	mount__inval_run(iv, job_works, job_ends, job);
 }
 
@@ -158,11 +161,46 @@ bool mount__job_wait(struct mount_job *job, uint64_t ns)
 	return job->done;
 }
 
+char mount__job_state(const struct mount_job *job)
+{
+	struct proc_stat stat;
+
+	(void)proc_stat(job->mount->own_proc ? job->thread : 0, &stat);
+	return stat.state;
+}
+
+bool mount__job_await(struct mount_job *job, const _Atomic uint64_t *steps)
+{
+	bool interrupted = false, blocked = false;
+
+	while (!job->done && !blocked) {
+		uint64_t end_ns = env_mono_ns(loop_env(job->mount->loop)) + BLOCKED_NS;
+		uint64_t before = steps ? *steps : 0;
+
+		while (!job->done && fiber_cond_wait(&job->ended, end_ns) != ERR_TIMEOUT) {
+			interrupted |= fiber_interrupted();
+			fiber_interrupt_clear();
+		}
+		blocked = !job->done && (!steps || *steps == before) && mount__job_state(job) != 'R';
+	}
+	if (interrupted)
+		fiber_interrupt(fiber_self());
+	return job->done;
+}
+
+void mount__job_join(struct mount_job *job)
+{
+	job->users++;
+}
+
 void mount__job_leave(struct mount_job *job)
 {
-	job->left = true;
-	if (job->done)
-		mem_free(job);
+	CHECK(job->users > 0);
+	if (--job->users > 0)
+		return;
+	if (job->release)
+		job->release(job);
+	mem_free(job);
 }
 
 bool mount__inval_busy(struct mount_inval *iv)

@@ -6,6 +6,7 @@
 #include "base/u64.h"
 #include "mount/cache/mount_late.h"
 #include "mount/cache/mount_pages.h"
+#include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_append.h"
 #include "mount/mount_calls.h"
@@ -151,6 +152,7 @@ struct write {
 	uint64_t offset;
 	struct slice data;
 	struct fs_write_how how;
+	uint64_t fh;
 	pid_t thread;
 	bool buffered, overtaken;
 	bool has_o_direct;	    /* the kernel may send all parts of its call at once */
@@ -187,6 +189,8 @@ static int write_in_turn(struct write *w)
 	}
 	if (w->buffered && !w->overtaken)
 		mount__copies_update(p, w->offset, w->data);
+	if (!err)
+		err = mount__fence_spoiled(p->mount, w->fh);
 	if (!err)
 		err = mount__append_store(p, &t, w->file, &part, &how, &end);
 	/* The kernel may have cached an append at another place. */
@@ -258,6 +262,7 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 			  .file = mount__file_of(fi),
 			  .offset = (uint64_t)offset,
 			  .data = slice_of(bytes, size),
+			  .fh = fi->fh,
 			  .thread = mount__caller_pid(req),
 			  .has_o_direct = fi->flags & O_DIRECT,
 			  .how = {.append = fi->flags & O_APPEND,
@@ -270,6 +275,8 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 		if (!mount__view())
 			mount__mapped_write(mt, ino);
 		err = mount__write_back(w.pages, w.file, w.offset, w.data);
+		if (err == ERR_LOCK_LOST && !mount__view())
+			mount__fence_refused(w.pages);
 		if (err && !mount__view() && !mount__handle(mt, fi->fh)->shared->write_error)
 			mount__handles_note_error(mt, ino, err);
 		if (err)

@@ -7,7 +7,6 @@
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -20,7 +19,7 @@
 #include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_takeover.h"
-#include "mount/mount_status.h"
+#include "mount/mount_threads.h"
 #include "mount/views/mount_views.h"
 
 #define WHOLE_FILE_END ((uint64_t)INT64_MAX) /* what the kernel calls the end: OFFSET_MAX */
@@ -181,41 +180,31 @@ static void lock_interrupted(fuse_req_t req, void *wait)
 
 /* The request has neither the caller's descriptor nor its command, but the caller is in its system call.
  * False: that is no fcntl, or is not to be known (another user's process). */
-static bool read_fcntl(fuse_req_t req, unsigned long *fd, unsigned long *command)
+static bool read_fcntl(fuse_req_t req, struct proc_call *call)
 {
-	char path[64];
-	long number;
-	bool yes;
-	FILE *f;
-
-	snprintf(path, sizeof(path), "/proc/%d/syscall", (int)mount__caller_pid(req));
-	f = mount__may_trace() ? fopen(path, "re") : NULL;
-	if (!f)
-		return false;
-	yes = fscanf(f, "%ld %lx %lx", &number, fd, command) == 3 && number == SYS_fcntl;
-	fclose(f);
-	return yes;
+	return mount__thread_call(mount_of(req), mount__caller_pid(req), MOUNT_SLEEP_NS, call) == 0 &&
+	       call->number == SYS_fcntl;
 }
 
 static bool waits_as_description(fuse_req_t req)
 {
-	unsigned long fd, command;
+	struct proc_call call;
 
-	return read_fcntl(req, &fd, &command) && command == OFD_SETLKW;
+	return read_fcntl(req, &call) && call.args[1] == OFD_SETLKW;
 }
 
 /* Another thread has closed the caller's descriptor during the wait. The kernel then gives EBADF, and
  * sends no unlock. A FLUSH alone does not prove that: it may be for a copy of the descriptor. */
 static bool lost_descriptor(fuse_req_t req, const struct fuse_file_info *fi)
 {
-	unsigned long fd, command;
+	char path[PROC_PATH_SIZE];
+	struct proc_call call;
 	struct stat st;
-	char path[64];
 
-	if (find_user(mount_of(req), fi->fh, fi->lock_owner) || !read_fcntl(req, &fd, &command))
+	if (find_user(mount_of(req), fi->fh, fi->lock_owner) || !read_fcntl(req, &call))
 		return false;
-	snprintf(path, sizeof(path), "/proc/%d/fd/%u", (int)mount__caller_pid(req), (unsigned)fd);
-	return lstat(path, &st) != 0 && errno == ENOENT;
+	return lstat(proc_fd_path(path, mount__caller_pid(req), (int)call.args[0]), &st) != 0 &&
+	       errno == ENOENT;
 }
 
 static void reply_lock(fuse_req_t req, int err)
@@ -248,7 +237,9 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 		return;
 	}
 	(void)mount__fs_of(req);
-	if (live && held == FS_LOCK_EXCLUSIVE && want->mode != FS_LOCK_EXCLUSIVE)
+	if (want->mode != FS_LOCK_NONE)
+		err = mount__fence_may_lock(mt, fi->fh);
+	if (live && !err && held == FS_LOCK_EXCLUSIVE && want->mode != FS_LOCK_EXCLUSIVE)
 		err = mount__pages_write_back(mount__pages_of(mt, ino), mount__caller_pid(req));
 	if (sleep)
 		fuse_req_interrupt_func(req, lock_interrupted, &w);
@@ -257,7 +248,8 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 		err = fs_file_lock(f, want, sleep ? &w : NULL);
 	mount__request()->lock_wait = NULL;
 	if (live && !err && want->mode != FS_LOCK_NONE) {
-		err = mount__pages_refresh(mt, ino);
+		err = mount__fence_may_lock(mt, fi->fh); /* a lock may have been lost meanwhile */
+		err = err ? err : mount__pages_refresh(mt, ino);
 		undo.mode = FS_LOCK_NONE;
 		if (err && held == FS_LOCK_NONE) /* else the owner will unlock the range anyway */
 			(void)fs_lock_set_now(mt->fs, ino, &undo);
@@ -267,8 +259,10 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 		release_at_last(mt, mount__fs(req), ino, FS_LOCK_POSIX, want->owner);
 		err = ERR_BAD_HANDLE;
 	}
-	if (live && want->mode == FS_LOCK_NONE)
+	if (live && want->mode == FS_LOCK_NONE) {
 		mount__fence_unlocked(req, fi->fh, want);
+		err = err ? err : mount__fence_spoiled(mt, fi->fh);
+	}
 	if (live && !err && want->mode != FS_LOCK_NONE) {
 		mount__handle_mark(mt, fi->fh);
 		mount__fence_locked(fi->fh, session, want);

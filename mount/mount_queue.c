@@ -4,6 +4,7 @@
 
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/proc.h"
 #include "mount/cache/mount_late.h"
 #include "mount/mount_calls.h"
 #include "mount/queue_protocol.h"
@@ -129,7 +130,7 @@ static void prepare_unmount(const struct mount_request *r)
 bool mount__queue_statfs(const struct mount_request *r)
 {
 	struct mount *mt = r->mount;
-	char name[MOUNT_CALLER_NAME];
+	char name[PROC_NAME_SIZE];
 
 	if (!mount__queues(mt) && !mount__late_pending(mt))
 		return false;

@@ -183,6 +183,7 @@ static void request_done(struct mount_request *r)
 
 static void run_operation(struct mount_request *r)
 {
+	mount__evict_before_request(r);
 	if (r->view)
 		mount__view_use(r->view, &r->use);
 	r->mount->current = r;

@@ -2,12 +2,10 @@
 
 #include <linux/capability.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "mount/mount_calls.h"
 #include "mount/mount_ids.h"
-#include "mount/mount_status.h"
 
 static uint8_t protected_regular(void)
 {
@@ -19,45 +17,27 @@ static uint8_t protected_regular(void)
 	return digit == EOF ? 1 : (uint8_t)(digit - '0');
 }
 
-/* overlayfs and nfsd act with credentials that /proc does not show. Their ids differ from those of
- * the thread, or they are root's. */
-static bool shows_caller(const char *status, uint32_t uid, uint32_t gid, uint64_t *capabilities)
-{
-	const char *line = strstr(status, "\nCapEff:");
-
-	*capabilities = line ? strtoull(line + strlen("\nCapEff:"), NULL, 16) : 0;
-	return line && mount__status_id(status, "\nUid:") == uid &&
-	       mount__status_id(status, "\nGid:") == gid;
-}
-
-static void take_status(struct mount_rights *r, const char *status)
+static void take_powers(struct mount_rights *r)
 {
 	uint64_t capabilities;
+	enum mount_powers powers = mount__caller_powers(&capabilities, &r->groups);
 
-	if (!shows_caller(status, r->caller.uid, r->caller.gid, &capabilities))
-		return;
-	mount__status_groups(status, &r->groups);
 	r->powers.groups = (const void *)r->groups.data;
 	r->powers.group_count = (uint32_t)(r->groups.len / sizeof(uint32_t));
-	r->powers.knows_groups = true;
-	/* In another user namespace, capabilities count only for some inodes. */
-	if (!mount__ids_are_ours(mount__caller_pid(r->req)))
-		return;
+	r->powers.knows_groups = powers != POWERS_HIDDEN;
 	r->powers.overrides_modes = capabilities >> CAP_DAC_OVERRIDE & 1;
 	r->powers.owns_all = capabilities >> CAP_FOWNER & 1;
-	r->powers.unprivileged = capabilities == 0 && r->caller.uid != 0;
+	r->powers.unprivileged = powers == POWERS_KNOWN && capabilities == 0 && r->caller.uid != 0;
 }
 
 static const struct fs_powers *powers_of(struct fs_caller *c)
 {
 	struct mount_rights *r = container_of(c, struct mount_rights, caller);
-	struct buf text = BUF_INIT;
 
 	if (r->has_powers)
 		return &r->powers;
 	if (!mount__request()->mount->cfg->options->idmap) /* /proc has unmapped groups */
-		take_status(r, mount__status_read(mount__caller_pid(r->req), &text));
-	buf_release(&text);
+		take_powers(r);
 	r->powers.protected_regular = protected_regular();
 	r->has_powers = true;
 	return &r->powers;
@@ -67,17 +47,14 @@ static const struct fs_powers *powers_of(struct fs_caller *c)
 static bool acts_as_owner(void *ctx, uint32_t owner)
 {
 	const struct fuse_in_header *h = mount__request()->buf.mem;
-	pid_t thread = (pid_t)h->pid;
-	struct buf text = BUF_INIT;
 	uint64_t capabilities;
-	bool is_shown = shows_caller(mount__status_read(thread, &text), h->uid, h->gid, &capabilities);
+	enum mount_powers powers = mount__caller_powers(&capabilities, NULL);
 
 	(void)ctx;
-	buf_release(&text);
-	if (!is_shown)
+	if (powers == POWERS_HIDDEN)
 		return true;
-	if (!mount__ids_are_ours(thread))
-		return mount__id_inside(thread, "uid_map", owner) != FS_NO_ID;
+	if (powers == POWERS_ELSEWHERE)
+		return mount__id_inside((pid_t)h->pid, "uid_map", owner) != FS_NO_ID;
 	return capabilities & (1u << CAP_FOWNER | 1u << CAP_CHOWN);
 }
 

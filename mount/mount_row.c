@@ -6,6 +6,7 @@
 #include <sys/sysmacros.h>
 
 #include "base/parse.h"
+#include "base/proc.h"
 #include "mount/mount_type.h"
 
 /* The next field, with \ooo turned into bytes; "" behind the last one. */
@@ -88,11 +89,11 @@ void mount_scan_release(struct mount_scan *s)
 
 bool mount_scan_next(struct mount_scan *s)
 {
-	char path[32] = "/proc/self/mountinfo";
+	char path[PROC_PATH_SIZE] = "/proc/self/mountinfo";
 	size_t size = s->len;
 
 	if (s->pid)
-		snprintf(path, sizeof(path), "/proc/%d/mountinfo", (int)s->pid);
+		(void)proc_path(path, s->pid, "mountinfo");
 	if (!s->file && (s->file = fopen(path, "re")) == NULL)
 		s->error = errno;
 	while (s->file && getline(&s->row.line, &size, s->file) > 0) {

@@ -21,6 +21,7 @@
 #include "base/heap.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/proc.h"
 #include "mount/cache/mount_late.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/dentries/mount_dentries.h"
@@ -468,7 +469,7 @@ int mount_run(const struct mount_config *cfg, bool handle_signals,
 	mt->ready_ctx = ctx;
 	mt->msg = m;
 	mt->late.hold = -1;
-	mt->own_proc = mount__proc_is_ours();
+	mt->own_proc = proc_self() == getpid();
 	mt->inodes = mount__inodes_new();
 	mount__requests_init(mt);
 	mount__fence_new(mt);

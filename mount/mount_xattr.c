@@ -131,7 +131,7 @@ static bool is_trusted(const char *name)
 }
 
 /* Only who may read them sees the names of trusted attributes. */
-static void hide_names(fuse_req_t req, struct buf *names)
+static void hide_names(struct buf *names)
 {
 	bool asked = false, admin = false;
 	size_t to = 0, n;
@@ -141,7 +141,7 @@ static void hide_names(fuse_req_t req, struct buf *names)
 
 		n = strlen(name) + 1;
 		if (is_trusted(name) && !asked) {
-			admin = mount__caller_is_admin(req);
+			admin = mount__caller_is_admin();
 			asked = true;
 		}
 		if ((is_trusted(name) && !admin) ||
@@ -159,7 +159,7 @@ void mount__listxattr(fuse_req_t req, fuse_ino_t ino, size_t size)
 	int err = fs_listxattr(mount__fs_of(req), ino, &names);
 
 	if (!err)
-		hide_names(req, &names);
+		hide_names(&names);
 	reply_xattr(req, err, &names, size);
 	buf_release(&names);
 }

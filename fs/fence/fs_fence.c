@@ -211,6 +211,16 @@ bool fs_fence_has_lost(struct fs_fence *x, fs_ino ino)
 	return false;
 }
 
+bool fs_fence_still_lost(struct fs_fence *x, const struct fs_grant *was)
+{
+	const struct fs_fence_entry *e;
+
+	LIST_FOREACH(e, bucket_of(x, was->ino), link)
+		if (merges(e->grant, was))
+			return true;
+	return false;
+}
+
 int fs_fence_check(struct fs_fence *x, uint32_t thread)
 {
 	while (fs_fence_stands(x)) {

@@ -54,6 +54,7 @@ void fs_fence_release(struct fs_fence *x);			 /* leaves the grants as they are *
 void fs_fence_add(struct fs_fence *x, const struct fs_grant *g); /* copies it */
 void fs_fence_raise(struct fs_fence *x);			 /* all grants are lost */
 bool fs_fence_has_lost(struct fs_fence *x, fs_ino ino);
+bool fs_fence_still_lost(struct fs_fence *x, const struct fs_grant *was); /* a copy of a lost one */
 int fs_fence_check(struct fs_fence *x, uint32_t thread); /* `judge`, for the grants of its return */
 
 /* Right before a program hears that it has @lock. The call began under @session. @who has the

@@ -11,7 +11,7 @@
 #include "base/u64.h"
 #include "mount/cache/mount_late.h"
 #include "mount/handover/handover_state.h"
-#include "mount/mount_append.h"
+#include "mount/mount_threads.h"
 #include "mount/views/mount_views.h"
 
 #define IMPOSED_NS (20 * NS_PER_MS) /* by then, the kernel has probably taken an answer */
@@ -595,7 +595,6 @@ void mount__pages_release(struct mount *mt)
 {
 	mount__late_release(mt);
 	mount__keep_free(mt);
-	mount__write_call_release(mt);
 	mount__threads_release(mt);
 	mount__answers_release(mt);
 	block_cache_clear(&mt->copies);

@@ -77,6 +77,7 @@ struct mount_pages {
 	uint32_t syncs; /* under way */
 	bool sync_left; /* a signal has ended the wait for one, which may still run */
 	int sync_err;	/* that the kernel would have reported at the next close */
+	int sync_fd;	/* the descriptor that its last caller had */
 
 	TAILQ_HEAD(, mount_answer) answers; /* whose callers may read the pages, or set the size */
 
@@ -219,8 +220,6 @@ void mount__threads_close(struct mount_pages *p);
 /* ---- mount_kernel.c ---- */
 /* @thread waits for the attributes of a descriptor: is it known to be in lseek? May wait. */
 bool mount__thread_seeks(struct mount_pages *p, pid_t thread);
-void mount__threads_release(struct mount *mt);
-char mount__job_state(const struct mount_job *job); /* of its thread, as in proc(5); 0: unknown */
 
 /* ---- mount_overtaken.c: fills that miss a buffered write ---- */
 void mount__overtaken_note_fill(struct mount_pages *p, struct mount_range range); /* at its answer */

@@ -3,7 +3,6 @@
  * FUSE's only notification that writes pages back also drops them, with the data of a direct read
  * that has pinned one. But each close writes them back. So a thread opens the file, and closes it.
  */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -11,7 +10,6 @@
 #include <linux/openat2.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -19,6 +17,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/proc.h"
 #include "base/thread.h"
 #include "mount/cache/mount_late.h"
 #include "mount/cache/mount_pages.h"
@@ -28,7 +27,9 @@
 
 #define OPEN_FLAGS (O_RDONLY | O_NONBLOCK) /* it must not wait for the holder of an F_SETLEASE */
 #define COPIES_MAX 8u /* of callers' descriptors at a time */
-#define PROC_TEXT  1024u
+#define LINE_SIZE  160u
+#define CALL_LOOKS 20u /* at a caller that has not gone to sleep yet */
+#define LOOK_US	   50u
 #define STAT_NS	   (200 * NS_PER_MS) /* the caller may hold the lock of a directory on the path */
 
 struct handle {
@@ -41,6 +42,7 @@ struct sync {
 	fs_ino ino;
 	uint64_t shown; /* its st_ino */
 	pid_t caller;
+	int theirs;	     /* a descriptor of the file in the caller: a guess, then the result */
 	int flags;	     /* of the open; with O_PATH, the thread only calls stat */
 	char path[PATH_MAX]; /* where the file was last seen, below the mount point */
 	bool no_handles, opened;
@@ -121,88 +123,74 @@ static int open_by_path(const struct sync *s)
 	return fd;
 }
 
-static DIR *list_descriptors(const struct sync *s)
-{
-	char path[64];
+/* ---- the caller's descriptor ---- */
 
-	snprintf(path, sizeof(path), "/proc/%d/fd", s->caller);
-	return opendir(path);
+/* The mode of a link in /proc tells how its file is open; O_PATH has none. */
+static bool caller_has_file(const struct sync *s, int fd)
+{
+	char path[PROC_PATH_SIZE];
+	struct statx sx;
+
+	return statx(AT_FDCWD, proc_fd_path(path, s->caller, fd), AT_STATX_DONT_SYNC, STATX_INO, &sx) == 0 &&
+	       sx.stx_ino == s->shown && mount__is_at(s->job.mount, AT_FDCWD, path) &&
+	       statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, STATX_MODE, &sx) == 0 &&
+	       sx.stx_mode & (S_IRUSR | S_IWUSR);
 }
 
-static int open_from_caller(const struct sync *s)
+static int first_argument(pid_t thread)
 {
-	DIR *dir = list_descriptors(s);
-	const struct dirent *e;
-	int fd = -1;
+	struct proc_call call;
 
-	if (!dir)
-		return -1;
-	while (fd < 0 && (e = readdir(dir)) != NULL)
-		if (mount__is_at(s->job.mount, dirfd(dir), e->d_name))
-			fd = reopen(s, raw_open(dirfd(dir), e->d_name, O_PATH));
-	closedir(dir);
+	for (unsigned i = 0; proc_call(thread, &call) == PROC_SEEN && call.running; i++) {
+		if (i == CALL_LOOKS)
+			return -1;
+		(void)usleep(LOOK_US);
+	}
+	return (int)call.args[0];
+}
+
+/* A server may have many thousands. So only a caller whose system call does not name the descriptor
+ * is searched, and the next sync begins with the result. -1: there is none. */
+static int find_descriptor(const struct sync *s)
+{
+	struct proc_list all;
+	int fd = s->theirs;
+
+	if (caller_has_file(s, fd) || caller_has_file(s, fd = first_argument(s->caller)))
+		return fd;
+	for (all = proc_descriptors(s->caller), fd = -1; fd < 0 && proc_list_next(&all);)
+		fd = caller_has_file(s, all.number) ? all.number : -1;
+	proc_list_release(&all);
 	return fd;
 }
 
 /* ---- F_SETLEASE: an open would break a write lease, and send its holder SIGIO ---- */
 
-/* Reads the start of a file in the caller's /proc. Returns the text behind @word, or NULL. */
-static const char *find_in_proc(const struct sync *s, const char *dir, const char *name,
-				const char *word, char text[PROC_TEXT])
+/* A write lease allows no other open, so any descriptor decides. */
+static bool is_leased(const struct sync *s)
 {
-	const char *found;
-	ssize_t len;
-	int fd;
+	char name[sizeof("fdinfo/-2147483648")];
+	struct buf text = BUF_INIT;
+	bool leased;
 
-	snprintf(text, PROC_TEXT, "/proc/%d/%s/%s", s->caller, dir, name);
-	fd = raw_open(AT_FDCWD, text, O_RDONLY);
-	if (fd < 0)
-		return NULL;
-	len = syscall(SYS_read, fd, text, PROC_TEXT - 1);
-	raw_close(fd);
-	text[len > 0 ? len : 0] = '\0';
-	found = strstr(text, word);
-	return found ? found + strlen(word) : NULL;
-}
-
-/* The mode of a link in /proc tells how its file is open. */
-static bool writes_file(const struct sync *s, int dir, const char *name)
-{
-	struct statx sx;
-
-	return statx(dir, name, AT_STATX_DONT_SYNC, STATX_INO, &sx) == 0 && sx.stx_ino == s->shown &&
-	       mount__is_at(s->job.mount, dir, name) &&
-	       statx(dir, name, AT_SYMLINK_NOFOLLOW, STATX_MODE, &sx) == 0 && sx.stx_mode & S_IWUSR;
-}
-
-/* A write lease allows no other open, so the caller's first descriptor decides. -1: no lease. */
-static int leased_descriptor(const struct sync *s)
-{
-	DIR *dir = list_descriptors(s);
-	const struct dirent *e;
-	char text[PROC_TEXT];
-	int fd = -1;
-
-	if (!dir)
-		return -1;
-	while ((e = readdir(dir)) != NULL && !writes_file(s, dirfd(dir), e->d_name))
-		continue;
-	if (e && find_in_proc(s, "fdinfo", e->d_name, " LEASE ", text))
-		fd = (int)strtol(e->d_name, NULL, 10);
-	closedir(dir);
-	return fd;
+	snprintf(name, sizeof(name), "fdinfo/%d", s->theirs);
+	(void)proc_read(s->caller, name, &text);
+	leased = strstr(proc_text(&text), " LEASE ") != NULL;
+	buf_release(&text);
+	return leased;
 }
 
 /* A copy of the caller's descriptor is no open. */
-static int copy_from_caller(const struct sync *s, int theirs)
+static int copy_from_caller(const struct sync *s)
 {
-	char text[PROC_TEXT];
-	const char *pid = find_in_proc(s, ".", "status", "\nTgid:", text);
-	int process = pid ? (int)syscall(SYS_pidfd_open, strtol(pid, NULL, 10), 0) : -1, fd;
+	struct proc_status caller;
+	int process, fd;
 
+	(void)proc_status(s->caller, &caller, NULL);
+	process = (int)syscall(SYS_pidfd_open, caller.process, 0);
 	if (process < 0)
 		return -1;
-	fd = (int)syscall(SYS_pidfd_getfd, process, theirs, 0);
+	fd = (int)syscall(SYS_pidfd_getfd, process, s->theirs, 0);
 	raw_close(process);
 	if (fd < 0 || is_the_file(s, fd))
 		return fd;
@@ -214,7 +202,7 @@ static int copy_from_caller(const struct sync *s, int theirs)
 static bool has_write_lease(const struct sync *s)
 {
 	FILE *locks = fopen("/proc/locks", "re");
-	char line[PROC_TEXT], number[32];
+	char line[LINE_SIZE], number[32];
 	bool found = false;
 
 	if (!locks)
@@ -226,20 +214,22 @@ static bool has_write_lease(const struct sync *s)
 	return found;
 }
 
-static int open_somehow(const struct sync *s)
+static int open_somehow(struct sync *s)
 {
 	static _Atomic unsigned copies; /* a caller can swap in a file whose close never returns */
-	int fd = s->flags & O_PATH ? -1 : leased_descriptor(s);
+	char path[PROC_PATH_SIZE];
+	int fd = -1;
 
-	if (fd >= 0) {
-		fd = ++copies <= COPIES_MAX ? copy_from_caller(s, fd) : -1;
+	s->theirs = find_descriptor(s);
+	if (s->theirs >= 0 && !(s->flags & O_PATH) && is_leased(s)) {
+		fd = ++copies <= COPIES_MAX ? copy_from_caller(s) : -1;
 		copies--;
 		return fd;
 	}
 	if (!s->no_handles)
 		fd = mount__open_by_number(s->job.mount, s->ino, s->flags);
-	if (fd < 0)
-		fd = open_from_caller(s);
+	if (fd < 0 && s->theirs >= 0)
+		fd = reopen(s, raw_open(AT_FDCWD, proc_fd_path(path, s->caller, s->theirs), O_PATH));
 	return fd < 0 && (s->flags & O_PATH || !has_write_lease(s)) ? open_by_path(s) : fd;
 }
 
@@ -285,6 +275,7 @@ static struct sync *sync_start(const struct mount_pages *p, pid_t caller, int fl
 	s->ino = p->inode->ino;
 	s->shown = fs_ino_shown(p->ino);
 	s->caller = caller;
+	s->theirs = p->sync_fd;
 	s->flags = flags;
 	s->no_handles = mt->pages.no_handles;
 	busy_path(&mt->calls->busy, p->ino, NULL, below);
@@ -333,6 +324,8 @@ int mount__pages_write_back(struct mount_pages *p, pid_t caller)
 	trace_leave(&span);
 	p->syncs--;
 	p->sync_left |= !s->job.done;
+	if (s->job.done)
+		p->sync_fd = s->theirs;
 	mount__sync_keep_error(p);
 	synced = s->job.done && s->opened && !s->errnum;
 	if (s->job.done && s->errnum)

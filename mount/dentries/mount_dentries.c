@@ -20,7 +20,15 @@ static unsigned key_of(struct mount_name at, char key[KEY_SIZE])
 	return (unsigned)(sizeof(at.parent) + len + 1);
 }
 
-static struct mount_dentry *find_named(const struct mount *mt, struct mount_name at)
+struct mount_name mount__dentry_name(const char *key)
+{
+	struct mount_name at = {.name = key + sizeof(at.parent)};
+
+	memcpy(&at.parent, key, sizeof(at.parent));
+	return at;
+}
+
+struct mount_dentry *mount__dentry_named(const struct mount *mt, struct mount_name at)
 {
 	char key[KEY_SIZE];
 	unsigned len = at.parent ? key_of(at, key) : 0;
@@ -31,7 +39,7 @@ static struct mount_dentry *find_named(const struct mount *mt, struct mount_name
 	return d;
 }
 
-static struct mount_dentry *find(const struct mount *mt, fs_ino ino)
+struct mount_dentry *mount__dentry_find(const struct mount *mt, fs_ino ino)
 {
 	struct mount_dentry *d;
 
@@ -41,7 +49,7 @@ static struct mount_dentry *find(const struct mount *mt, fs_ino ino)
 
 struct mount_dentry *mount__dentry_get(struct mount *mt, fs_ino ino)
 {
-	struct mount_dentry *d = find(mt, ino);
+	struct mount_dentry *d = mount__dentry_find(mt, ino);
 
 	if (d)
 		return d;
@@ -71,7 +79,7 @@ static void set_name(struct mount *mt, struct mount_dentry *d, struct mount_name
 
 	CHECK(len > 0);
 	mount__dentry_unname(mt, d);
-	CHECK(!find_named(mt, at));
+	CHECK(!mount__dentry_named(mt, at));
 	d->parent = at.parent;
 	d->key = mem_must_dup(key, len);
 	d->retry_ns = 0;
@@ -87,28 +95,35 @@ bool mount__dentry_is_right(struct mount *mt, const struct mount_dentry *d, cons
 void mount__dentry_answer(struct mount *mt, struct mount_name at, int err, const struct fs_attr *a)
 {
 	bool is_dir = !err && S_ISDIR(a->mode) && a->ino != mt->top;
-	struct mount_dentry *was;
+	struct mount_dentry *was, *d;
 
 	if (mount__view() || (err && err != ERR_NOT_FOUND && err != ERR_STALE))
 		return;
 	if (strcmp(at.name, ".") == 0 || strcmp(at.name, "..") == 0) {
-		if (is_dir && !find(mt, a->ino)) /* the kernel connects the directory of a handle */
+		if (is_dir && !mount__dentry_find(mt, a->ino)) /* the kernel connects the directory of a handle */
 			mount__dentry_get(mt, a->ino)->parent = a->parent;
 		return;
 	}
-	was = find_named(mt, at);
-	if (was && is_dir && was->ino == a->ino)
-		return;
-	if (was)
+	was = mount__dentry_named(mt, at);
+	d = is_dir ? mount__dentry_get(mt, a->ino) : NULL;
+	if (was && was != d) {
 		mount__follow_drop(mt, was);
-	mount__dentry_unname(mt, was);
-	if (is_dir)
-		set_name(mt, mount__dentry_get(mt, a->ino), at);
+		mount__dentry_unname(mt, was);
+	}
+	if (!d)
+		return;
+	if (d->key && d->parent != at.parent && !d->former)
+		d->former = mem_must_dup(d->key, d->by_name.keylen);
+	if (was != d)
+		set_name(mt, d, at);
+	if (d->former)
+		mount__evict_note(mt, d);
 }
 
 void mount__dentry_moved(struct mount *mt, struct mount_name from, struct mount_name to, bool exchange)
 {
-	struct mount_dentry *source = find_named(mt, from), *target = find_named(mt, to);
+	struct mount_dentry *source = mount__dentry_named(mt, from);
+	struct mount_dentry *target = mount__dentry_named(mt, to);
 
 	if (mount__view())
 		return;
@@ -122,19 +137,20 @@ void mount__dentry_moved(struct mount *mt, struct mount_name from, struct mount_
 
 void mount__dentry_forget(struct mount *mt, fs_ino ino)
 {
-	struct mount_dentry *d = find(mt, ino);
+	struct mount_dentry *d = mount__dentry_find(mt, ino);
 
 	if (!d)
 		return;
 	mount__follow_cancel(d->follow);
 	mount__dentry_unname(mt, d);
 	HASH_DEL(mt->dentries->table, d);
+	mem_free(d->former);
 	mem_free(d);
 }
 
 bool mount__dentry_needs_sparing(struct mount *mt, struct mount_name at)
 {
-	const struct mount_dentry *d = find_named(mt, at);
+	const struct mount_dentry *d = mount__dentry_named(mt, at);
 	fs_ino ino = d ? d->ino : 0;
 	char name[FS_NAME_MAX + 1];
 	struct fs_attr a;
@@ -168,6 +184,8 @@ void mount__dentries_free(struct mount *mt)
 {
 	while (mt->dentries->table)
 		mount__dentry_forget(mt, mt->dentries->table->ino);
+	if (mt->dentries->search)
+		mount__job_leave(mt->dentries->search);
 	buf_release(&mt->dentries->locks.reported);
 	mem_free(mt->dentries);
 }

@@ -9,10 +9,13 @@ struct mount_dentry {
 	fs_ino ino;
 	fs_ino parent;		     /* 0: unknown */
 	char *key;		     /* owned: the parent's number, the name, NUL. NULL: unknown */
+	char *former;		     /* owned: the key before a move that may have failed; or NULL */
 	struct mount_follow *follow; /* or NULL */
 	uint64_t retry_ns;	     /* no GETATTR starts a follow before it */
 	UT_hash_handle hh, by_name;
 };
+
+#define MOUNT_MOVERS 64u
 
 struct mount_dentries {
 	struct mount *mount;
@@ -20,7 +23,14 @@ struct mount_dentries {
 	LIST_HEAD(, mount_follow) follows;
 	struct fiber_group followers;
 	struct fiber_cond progress; /* of any follow */
-	struct {		    /* mount_dir_locks.c */
+	struct mount_job *search;   /* mount_in_use.c: the last one, or NULL */
+	uint64_t searches;
+	struct mount_mover { /* mount_evict.c: a thread whose lookup is to move a directory */
+		uint32_t thread;
+		fs_ino ino; /* 0: none */
+		uint64_t retry_ns; /* when the kernel last had to repeat the thread's walk */
+	} movers[MOUNT_MOVERS];
+	struct { /* mount_dir_locks.c */
 		struct env_timer timer;
 		struct fiber_group reader;
 		uint64_t pause_ns, read_ns;
@@ -40,6 +50,9 @@ void mount__dentry_answer(struct mount *mt, struct mount_name at, int err, const
 /* Right before the answer to a successful RENAME; or to RMDIR, with a zeroed @to. */
 void mount__dentry_moved(struct mount *mt, struct mount_name from, struct mount_name to, bool exchange);
 void mount__dentry_forget(struct mount *mt, fs_ino ino);
+struct mount_dentry *mount__dentry_find(const struct mount *mt, fs_ino ino); /* or NULL */
+struct mount_dentry *mount__dentry_named(const struct mount *mt, struct mount_name at);
+struct mount_name mount__dentry_name(const char *key); /* borrows from @key */
 struct mount_dentry *mount__dentry_get(struct mount *mt, fs_ino ino); /* lasts until the next wait */
 void mount__dentry_unname(struct mount *mt, struct mount_dentry *d);  /* takes NULL */
 bool mount__dentry_is_right(struct mount *mt, const struct mount_dentry *d, const struct fs_attr *a);
@@ -51,6 +64,16 @@ bool mount__follow_move(fuse_req_t req, const struct fs_attr *a);
 void mount__follow_before_lookup(fuse_req_t req);		   /* may wait */
 void mount__follow_drop(struct mount *mt, struct mount_dentry *d); /* this LOOKUP's answer drops it */
 void mount__follow_cancel(struct mount_follow *f);		   /* takes NULL */
+
+/* ---- mount_evict.c ---- */
+
+void mount__evict_note(struct mount *mt, const struct mount_dentry *d); /* this answer is to move @d */
+/* The kernel may not have moved the directory. Its attributes then get no timeout, so that a success
+ * shows in the next request. */
+bool mount__may_be_unmoved(const struct mount *mt, const struct fs_attr *a);
+void mount__evict_before_request(const struct mount_request *r); /* may wait */
+/* Before LOOKUP answers with @a for @parent. True: it has waited, so @a is old. */
+bool mount__evict_before_answer(struct mount *mt, fs_ino parent, const struct fs_attr *a);
 
 /* ---- mount_walk.c ---- */
 
@@ -64,8 +87,10 @@ struct mount_walk { /* the job's rules say when it is freed */
 struct mount_walk *mount__walk_start(struct mount *mt, struct slice path);
 bool mount__walk_is_blocked(const struct mount_walk *w); /* by a lock of the kernel */
 
-/* ---- mount_in_use.c: both wait, in the fiber of @r ---- */
+/* ---- mount_in_use.c: all wait, in the fiber of a request ---- */
 
+/* Does a mount or a process use a path that contains @names, such as "a/b"? True in doubt. */
+bool mount__names_in_use(struct mount *mt, bool from_root, const char *names);
 /* Would a mount or a process suffer if the kernel dropped a dentry of this name? True in doubt. */
 bool mount__name_in_use(const struct mount_request *r, const char *name);
 /* Returns @errnum; or another errno, if @errnum would drop a name that is in use and not stale. */

@@ -1,11 +1,10 @@
 /* Chooses errors that leave the kernel a name that is in use (README.md, "Errors that drop a name"). */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <linux/fuse.h>
-#include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -15,106 +14,90 @@
 #include "mount/mount_row.h"
 #include "mount/views/mount_views.h"
 
-#define SEARCH_NS      (5 * NS_PER_S) /* /proc waits for a process in exec, which may wait for us */
-#define PROC_PATH_SIZE 48u
-
+/* Each path in its lists has a zero byte in front, and a slash behind. */
 struct name_search {
 	struct mount_job job;
-	bool in_root; /* the name is known to lie in the mount's root */
-	bool found;
-	char name[];
+	_Atomic uint64_t steps;
+	bool failed;
+	struct buf paths;    /* from the root of this file system */
+	struct buf unplaced; /* from another directory, as after a chroot */
+	struct buf own_rows, namespaces;
 };
 
 struct own_row { /* a row of a mount table that shows this file system */
 	unsigned id;
-	size_t place_len;
+	char *root, *place; /* owned */
 };
 
 /* ---- on a thread ---- */
 
-static bool has_component(const char *path, const char *name)
+static void add_path(struct buf *list, const char *start, const char *rest)
 {
-	for (size_t len; (len = strcspn(path += strspn(path, "/"), "/")) > 0; path += len)
-		if (slice_eq(slice_of(path, len), slice_str(name)))
-			return true;
-	return false;
+	buf_add_u8(list, 0);
+	buf_add_slice(list, slice_str(strcmp(start, "/") == 0 ? "" : start));
+	buf_add_slice(list, slice_str(rest));
+	buf_add_u8(list, '/');
+	buf_must(list);
 }
 
-/* @path starts at the root of a mount of this file system. */
-static bool leads_through(const struct name_search *s, const char *path)
+/* @path lies in the mount @id. */
+static void add_place(struct name_search *s, uint64_t id, const char *path, bool in_doubt)
 {
-	path += strspn(path, "/");
-	return s->in_root ? slice_eq(slice_of(path, strcspn(path, "/")), slice_str(s->name))
-			  : has_component(path, s->name);
-}
+	const struct own_row *own = (const void *)s->own_rows.data;
 
-/* The place of @row inside this file system; "" if it is mounted elsewhere. */
-static const char *place_inside(const struct buf *own_rows, const struct mount_row *row)
-{
-	const struct own_row *own = (const void *)own_rows->data;
+	for (size_t i = 0; i < s->own_rows.len / sizeof(*own); i++) {
+		size_t len = strlen(own[i].place);
 
-	for (size_t i = 0; i < own_rows->len / sizeof(*own); i++)
-		if (own[i].id == row->parent)
-			return row->place + strnlen(row->place, own[i].place_len);
-	return "";
+		if (own[i].id != id)
+			continue;
+		in_doubt = true;
+		if (strncmp(path, own[i].place, len) == 0 && (path[len] == '/' || !path[len])) {
+			add_path(&s->paths, own[i].root, path + len);
+			return;
+		}
+	}
+	if (in_doubt)
+		add_path(&s->unplaced, "", path);
 }
 
 /* A row may come before its parent. */
 static void search_table(struct name_search *s, pid_t process)
 {
-	struct buf own_rows = BUF_INIT;
+	size_t before = s->own_rows.len;
 
-	for (struct mount_scan t = {.pid = process}; mount_scan_next(&t);) {
-		struct own_row own = {t.row.id, strlen(t.row.place)};
+	for (struct mount_scan t = {.pid = process}; mount_scan_next(&t); s->steps++) {
+		struct own_row own = {.id = t.row.id};
 
 		if (t.row.device != s->job.mount->device)
 			continue;
-		buf_add(&own_rows, &own, sizeof(own));
-		s->found |= leads_through(s, t.row.root);
+		own.root = mem_must_strdup(t.row.root);
+		own.place = mem_must_strdup(t.row.place);
+		buf_add(&s->own_rows, &own, sizeof(own));
+		buf_must(&s->own_rows);
+		add_path(&s->paths, t.row.root, "");
 	}
-	buf_must(&own_rows);
-	for (struct mount_scan t = {.pid = process}; own_rows.len > 0 && mount_scan_next(&t);)
-		s->found |= leads_through(s, place_inside(&own_rows, &t.row));
-	buf_release(&own_rows);
-}
-
-/* The part of @target below its mount point; NULL in doubt, as after a chroot. */
-static const char *below_mount_point(pid_t process, const char *link, const char *target)
-{
-	const char *below = NULL;
-	struct statx sx;
-
-	if (statx(AT_FDCWD, link, AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, 0, &sx) != 0)
-		return NULL;
-	for (struct mount_scan t = {.pid = process}; mount_scan_next(&t);) {
-		size_t len = strlen(t.row.place);
-
-		if (t.row.id == sx.stx_mnt_id && strncmp(target, t.row.place, len) == 0 &&
-		    (target[len] == '/' || target[len] == '\0'))
-			below = target + len;
-	}
-	return below;
+	for (struct mount_scan t = {.pid = process}; s->own_rows.len > before && mount_scan_next(&t);)
+		add_place(s, t.row.parent, t.row.place, false);
 }
 
 static void search_link(struct name_search *s, pid_t process, const char *link)
 {
 	char path[PROC_PATH_SIZE], target[PATH_MAX] = "";
-	const char *below;
+	struct statx sx;
 
-	snprintf(path, sizeof(path), "/proc/%d/%s", process, link);
-	if (readlink(path, target, sizeof(target) - 1) <= 0 || !has_component(target, s->name) ||
-	    !mount__is_at(s->job.mount, AT_FDCWD, path))
-		return;
-	below = below_mount_point(process, path, target);
-	s->found |= !below || leads_through(s, below);
+	if (statx(AT_FDCWD, proc_path(path, process, link), AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, 0,
+		  &sx) == 0 &&
+	    makedev(sx.stx_dev_major, sx.stx_dev_minor) == s->job.mount->device &&
+	    readlink(path, target, sizeof(target) - 1) > 0)
+		add_place(s, sx.stx_mnt_id, target, true);
 }
 
 static bool has_new_namespace(pid_t process, struct buf *seen)
 {
 	char path[PROC_PATH_SIZE], id[PROC_PATH_SIZE] = "";
 
-	snprintf(path, sizeof(path), "/proc/%d/ns/mnt", process);
-	if (readlink(path, id, sizeof(id) - 1) <= 0) /* another user's table is still readable */
+	/* another user's table is still readable */
+	if (readlink(proc_path(path, process, "ns/mnt"), id, sizeof(id) - 1) <= 0)
 		return true;
 	if (seen->len > 0 && memmem(seen->data, seen->len, id, strlen(id)))
 		return false;
@@ -125,47 +108,100 @@ static bool has_new_namespace(pid_t process, struct buf *seen)
 static void search_processes(struct mount_job *job)
 {
 	struct name_search *s = container_of(job, struct name_search, job);
-	DIR *proc = opendir("/proc");
-	struct buf seen = BUF_INIT;
-	const struct dirent *e;
+	struct proc_list all = proc_processes();
 
-	s->found = !proc;
-	if (!proc)
-		return;
-	while (!s->found && (e = readdir(proc)) != NULL) {
-		pid_t process = (pid_t)strtol(e->d_name, NULL, 10);
-
-		if (process == 0)
-			continue;
-		if (has_new_namespace(process, &seen))
-			search_table(s, process);
-		search_link(s, process, "cwd");
-		search_link(s, process, "exe");
+	s->failed = all.result != PROC_SEEN;
+	for (; proc_list_next(&all); s->steps++) {
+		if (has_new_namespace(all.number, &s->namespaces))
+			search_table(s, all.number);
+		search_link(s, all.number, "cwd");
+		search_link(s, all.number, "exe");
 	}
-	closedir(proc);
-	buf_release(&seen);
 }
 
 /* ---- in the request's fiber ---- */
+
+static void release_search(struct mount_job *job)
+{
+	struct name_search *s = container_of(job, struct name_search, job);
+	struct own_row *own = (void *)s->own_rows.data;
+
+	for (size_t i = 0; i < s->own_rows.len / sizeof(*own); i++) {
+		mem_free(own[i].root);
+		mem_free(own[i].place);
+	}
+	buf_release(&s->own_rows);
+	buf_release(&s->namespaces);
+	buf_release(&s->paths);
+	buf_release(&s->unplaced);
+}
+
+static bool await_search(struct mount_job *job)
+{
+	bool done;
+
+	mount__job_join(job);
+	done = mount__job_await(job, &container_of(job, struct name_search, job)->steps);
+	mount__job_leave(job);
+	return done;
+}
+
+/* Joins a search that begins after this call. All who come during one search share the next. */
+static struct name_search *join_search(struct mount *mt)
+{
+	struct mount_dentries *all = mt->dentries;
+	uint64_t searches = all->searches;
+	struct name_search *s;
+
+	if (all->search && !await_search(all->search))
+		return NULL;
+	if (all->searches == searches) {
+		if (all->search)
+			mount__job_leave(all->search);
+		s = mem_must_alloc(sizeof(*s));
+		s->job.release = release_search;
+		mount__job_start(mt->pools[MOUNT_POOL_SEARCHES], &s->job, search_processes);
+		all->search = &s->job;
+		all->searches++;
+	}
+	mount__job_join(all->search);
+	return container_of(all->search, struct name_search, job);
+}
+
+static bool lists(const struct buf *list, struct slice part)
+{
+	return list->len > 0 && memmem(list->data, list->len, part.p, part.len);
+}
+
+bool mount__names_in_use(struct mount *mt, bool from_root, const char *names)
+{
+	struct name_search *s = join_search(mt);
+	struct buf part = BUF_INIT;
+	struct slice anywhere;
+	bool found;
+
+	if (!s)
+		return true;
+	add_path(&part, "", "");
+	buf_add_slice(&part, slice_str(names));
+	buf_add_u8(&part, '/');
+	buf_must(&part);
+	anywhere = slice_of(part.data + 1, part.len - 1);
+	found = !await_search(&s->job) || s->failed || lists(&s->unplaced, anywhere) ||
+		lists(&s->paths, from_root ? buf_slice(&part) : anywhere);
+	buf_release(&part);
+	mount__job_leave(&s->job);
+	return found;
+}
 
 bool mount__name_in_use(const struct mount_request *r, const char *name)
 {
 	const struct fuse_in_header *h = r->buf.mem;
 	uint64_t node = mount__slot_request(r->mount, r->slot)->nodeid;
-	struct name_search *s;
-	bool found;
 
 	/* /proc shows neither this caller nor its mounts. The kernel keeps a view's names anyway. */
-	if (h->pid == 0 && node < NODE_PRIVATE)
-		return true;
-	s = mem_must_alloc(sizeof(*s) + strlen(name) + 1);
-	memcpy(s->name, name, strlen(name) + 1);
-	s->in_root = h->opcode == FUSE_LOOKUP && node == FUSE_ROOT_ID;
-	mount__job_start(r->mount->pools[MOUNT_POOL_SEARCHES], &s->job, search_processes);
-	fiber_interrupt_clear(); /* the request has given up already */
-	found = !mount__job_wait(&s->job, SEARCH_NS) || s->found;
-	mount__job_leave(&s->job);
-	return found;
+	return (h->pid == 0 && node < NODE_PRIVATE) ||
+	       mount__names_in_use(r->mount, h->opcode == FUSE_LOOKUP && node == FUSE_ROOT_ID, name);
 }
 
 static int spare_in_lookup(const struct mount_request *r, const char *name, int errnum)

@@ -8,9 +8,9 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/proc.h"
 #include "base/thread.h"
 #include "mount/dentries/mount_dentries.h"
-#include "mount/mount_status.h"
 
 /* Nothing is mounted inside a clone, and it does not keep the mount busy. It needs CAP_SYS_ADMIN. */
 static int open_root(const struct mount *mt)
@@ -89,10 +89,8 @@ struct mount_walk *mount__walk_start(struct mount *mt, struct slice path)
 /* The wait for an answer of the mount has state S. */
 bool mount__walk_is_blocked(const struct mount_walk *w)
 {
-	struct buf text = BUF_INIT;
-	bool blocked = w->job.mount->own_proc &&
-		       strstr(mount__status_read(w->walker, &text), "\nState:\tD") != NULL;
+	struct proc_status walker;
 
-	buf_release(&text);
-	return blocked;
+	return w->job.mount->own_proc && proc_status(w->walker, &walker, NULL) == PROC_SEEN &&
+	       walker.state == 'D';
 }

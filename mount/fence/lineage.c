@@ -1,14 +1,11 @@
 #include "mount/fence/lineage.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <linux/kcmp.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
@@ -16,224 +13,29 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "mount/mount_status.h"
 
-#define TEXT_SIZE      1024u /* of a file in /proc, as far as it is read */
-#define ANCESTORS_MAX  1024u /* a process with more is unknown */
-#define WALKS_MAX      8u    /* and so is one whose ancestors keep ending */
-#define LIVES	       256u  /* that a survey remembers; direct-mapped */
-#define OPENS_MAX      1024u /* of files without a holder; a chain with more is unknown */
-#define STARTTIME_SKIP 20u   /* blanks between the name and that field of /proc/PID/stat */
+#define ANCESTORS_MAX 1024u /* pids that are used again during a walk could form a cycle */
+#define WALKS_MAX     8u    /* a process whose ancestors keep ending is unknown */
 
-/* ---- one process ---- */
+#define EACH(item, list)                                                                           \
+	for ((item) = (void *)(list).data; (item) && (uint8_t *)(item) < (list).data + (list).len; \
+	     (item)++)
 
-/* Returns an errno. */
-static int read_proc(pid_t pid, const char *file, char text[TEXT_SIZE])
-{
-	ssize_t len = -1;
-	int fd, errnum;
+struct process {
+	pid_t pid, parent;
+	bool is_tied; /* to a grant that has not been lifted */
+};
 
-	snprintf(text, TEXT_SIZE, "/proc/%d/%s", pid, file);
-	fd = open(text, O_RDONLY | O_CLOEXEC);
-	if (fd >= 0)
-		len = read(fd, text, TEXT_SIZE - 1);
-	errnum = len < 0 ? errno : 0;
-	if (fd >= 0)
-		close(fd);
-	text[len > 0 ? len : 0] = '\0';
-	return errnum;
-}
-
-/* The other errors, such as EMFILE, say nothing about the process. */
-static bool is_invisible(int errnum)
-{
-	return errnum == ENOENT || errnum == ESRCH || errnum == EACCES || errnum == EPERM;
-}
-
-static pid_t pid_behind(const char *status, const char *field)
-{
-	const char *line = strstr(status, field);
-
-	return line ? (pid_t)strtol(line + strlen(field), NULL, 10) : 0;
-}
-
-static bool has_thread(pid_t process, pid_t thread)
-{
-	return process > 0 && (tgkill(process, thread, 0) == 0 || errno == EPERM);
-}
-
-static pid_t process_of(pid_t thread)
-{
-	char status[TEXT_SIZE];
-
-	if (has_thread(thread, thread))
-		return thread;
-	(void)read_proc(thread, "status", status);
-	return pid_behind(status, "\nTgid:");
-}
-
-uint64_t lineage_identify(pid_t thread, pid_t *guess)
-{
-	struct timespec now;
-
-	if (thread <= 0)
-		return 0;
-	if (!has_thread(*guess, thread))
-		*guess = process_of(thread);
-	CHECK(lineage_pid((uint64_t)*guess) == *guess);
-	clock_gettime(CLOCK_BOOTTIME, &now);
-	return *guess ? (uint64_t)(uint32_t)now.tv_sec << LINEAGE_PID_BITS | (uint32_t)*guess : 0;
-}
-
-bool lineage_has_ended(uint64_t id)
-{
-	return !has_thread(lineage_pid(id), lineage_pid(id));
-}
-
-void lineage_name(pid_t pid, char name[LINEAGE_NAME_SIZE])
-{
-	char status[TEXT_SIZE];
-
-	if (read_proc(pid, "status", status) != 0 || sscanf(status, "Name: %15[ -~]", name) != 1)
-		snprintf(name, LINEAGE_NAME_SIZE, "?");
-}
-
-struct life { /* of the process that has a pid now */
+struct tie { /* the process is a holder of that grant, or an heir */
 	pid_t pid;
-	bool runs; /* not if it is unreadable, or a zombie, whose other threads may still run */
-	uint64_t started_s; /* 0: unknown */
+	size_t file;
 };
 
-/* A process has no code while exec closes its files and mappings. */
-static bool is_in_exec(pid_t pid)
-{
-	struct buf text = BUF_INIT;
-	const char *line = strstr(mount__status_read(pid, &text), "\nVmExe:");
-	bool in_exec = line && strtoull(line + strlen("\nVmExe:"), NULL, 10) == 0;
-
-	buf_release(&text);
-	return in_exec;
-}
-
-static struct life life_of(pid_t pid)
-{
-	char text[TEXT_SIZE];
-	const char *name_end, *at;
-
-	if (is_in_exec(pid)) /* the read would wait for it, and it may wait for this verdict */
-		return (struct life){.pid = pid, .runs = true};
-	(void)read_proc(pid, "stat", text);
-	at = name_end = strrchr(text, ')');
-	for (unsigned i = 0; at && i < STARTTIME_SKIP; i++)
-		at = strchr(at + 1, ' ');
-	if (!at)
-		return (struct life){.pid = pid};
-	return (struct life){pid, name_end[2] != 'Z',
-			     strtoull(at, NULL, 10) / (uint64_t)sysconf(_SC_CLK_TCK)};
-}
-
-static bool replaces(struct life present, uint64_t id)
-{
-	CHECK(present.pid == lineage_pid(id));
-	return present.started_s > id >> LINEAGE_PID_BITS;
-}
-
-/* 0 unless that process runs. One process may have lost thousands of locks, so @seen remembers. */
-static pid_t running_pid(uint64_t id, struct life seen[LIVES])
-{
-	pid_t pid = lineage_pid(id);
-	struct life *present = &seen[(uint32_t)pid % LIVES];
-
-	if (present->pid != pid)
-		*present = life_of(pid);
-	return present->runs && !replaces(*present, id) ? pid : 0;
-}
-
-void lineage_survey(struct lineage *l)
-{
-	struct life seen[LIVES] = {0};
-
-	for (struct lineage_file *f = l->files; f < l->files + l->count; f++) {
-		CHECK(f->lost || f->locker == 0);
-		f->holder = running_pid(f->locker, seen);
-		if (!f->holder && f->lost)
-			f->holder = running_pid(f->opener, seen);
-	}
-}
-
-/* ---- a process and its ancestors ---- */
-
-struct chain {
-	pid_t pids[ANCESTORS_MAX];
-	uint32_t count;
+struct use { /* a fenced process can store to the pages of an inode */
+	uint64_t ino;
+	pid_t pid; /* 0: any fenced process might */
+	enum lineage_risk risk;
 };
-
-/* Returns 0 at the top, the pid that /proc does not show, or -1. */
-static pid_t walk(pid_t pid, struct chain *c)
-{
-	char status[TEXT_SIZE];
-
-	for (c->count = 0; pid != 0; pid = pid_behind(status, "\nPPid:")) {
-		int errnum = c->count < ANCESTORS_MAX ? read_proc(pid, "status", status) : ELOOP;
-
-		if (errnum)
-			return is_invisible(errnum) ? pid : -1;
-		c->pids[c->count++] = pid_behind(status, "\nTgid:");
-	}
-	return 0;
-}
-
-/* The children of an ancestor that has just ended have another parent. One that is missing twice is
- * hidden (hidepid=), and ends the chain. */
-static bool find_chain(pid_t thread, struct chain *c)
-{
-	pid_t missing = 0;
-
-	for (unsigned i = 0; i < WALKS_MAX; i++) {
-		pid_t before = missing;
-
-		missing = walk(thread, c);
-		if (missing < 0 || c->count == 0)
-			return false;
-		if (missing == 0 || missing == before)
-			return true;
-	}
-	return false;
-}
-
-static bool includes(const struct chain *c, uint64_t id)
-{
-	CHECK(c->count > 0);
-	for (uint32_t i = 0; i < c->count; i++)
-		if (c->pids[i] == lineage_pid(id))
-			return !replaces(life_of(c->pids[i]), id);
-	return false;
-}
-
-/* ---- heirs: they have inherited the descriptor of a holder that has ended ---- */
-
-static bool lacks_holder(const struct lineage_file *f)
-{
-	return f->lost && !f->holder;
-}
-
-static bool may_have_heirs(const struct lineage *l)
-{
-	for (size_t i = 0; i < l->count; i++)
-		if (lacks_holder(&l->files[i]))
-			return true;
-	return false;
-}
-
-/* The index of a file of @ino that lacks its holder; or the count. */
-static size_t find_unheld(const struct lineage *l, uint64_t ino)
-{
-	size_t i = 0;
-
-	while (i < l->count && (l->files[i].ino != ino || !lacks_holder(&l->files[i])))
-		i++;
-	return i;
-}
 
 struct descriptor {
 	uint64_t ino;
@@ -241,227 +43,477 @@ struct descriptor {
 	int fd;
 };
 
-struct opens { /* one descriptor for each open file that a chain has of such inodes */
-	struct descriptor all[OPENS_MAX];
-	uint32_t count;
-	bool lenient; /* a file that its opener may have closed explains a descriptor, too */
-};
-
-/* Where kcmp is forbidden, a process seems to share with its ancestors, and to have no copies. */
-static bool share_file(struct descriptor a, struct descriptor b)
+static void append(struct buf *list, const void *item, size_t size)
 {
-	long order = syscall(SYS_kcmp, a.pid, b.pid, KCMP_FILE, a.fd, b.fd);
-
-	return order < 0 ? errno == EBADF || a.pid != b.pid : order == 0;
+	buf_add(list, item, size);
+	buf_must(list);
 }
 
-/* Adds @d to @seen. True: the chain now has more open files of that inode than it has opened. */
-static bool is_inherited(const struct lineage *l, const struct chain *c, struct opens *seen,
-			 struct descriptor d)
-{
-	size_t has = 1, opened = 0;
+/* ---- one process ---- */
 
-	for (uint32_t i = 0; i < seen->count; i++) {
-		if (seen->all[i].ino == d.ino && share_file(seen->all[i], d))
-			return false;
-		has += seen->all[i].ino == d.ino;
+static uint64_t id_at(uint64_t second, pid_t pid)
+{
+	CHECK(lineage_pid((uint64_t)pid) == pid);
+	return pid ? second << LINEAGE_PID_BITS | (uint32_t)pid : 0;
+}
+
+static uint64_t present_second(void)
+{
+	struct timespec now;
+
+	clock_gettime(CLOCK_BOOTTIME, &now);
+	return (uint32_t)now.tv_sec;
+}
+
+static bool has_thread(pid_t process, pid_t thread)
+{
+	return process > 0 && (tgkill(process, thread, 0) == 0 || errno == EPERM);
+}
+
+uint64_t lineage_identify(pid_t thread, pid_t *guess)
+{
+	struct proc_status status = {.process = thread};
+
+	if (thread <= 0)
+		return 0;
+	if (!has_thread(*guess, thread)) {
+		if (!has_thread(thread, thread))
+			(void)proc_status(thread, &status, NULL);
+		*guess = status.process;
 	}
-	CHECK(seen->count < OPENS_MAX);
-	seen->all[seen->count++] = d;
-	for (const struct lineage_file *f = l->files; f < l->files + l->count && opened < has; f++)
-		opened += f->ino == d.ino && !f->lost && (!f->closed || seen->lenient) &&
-			  includes(c, f->opener);
-	return has > opened;
+	return id_at(present_second(), *guess);
+}
+
+static bool is_skipped(const struct lineage *l, pid_t pid)
+{
+	const pid_t *skipped;
+
+	EACH(skipped, l->skipped) {
+		if (*skipped == pid)
+			return true;
+	}
+	return false;
+}
+
+struct life { /* of the process that has a pid now */
+	enum proc_result result;
+	struct proc_status status;
+	uint64_t start_ticks; /* 0: unknown */
+};
+
+/* A read of `stat` would wait for exec, and exec may wait for this verdict. */
+static struct life life_of(const struct lineage *l, pid_t pid)
+{
+	struct life life = {0};
+	struct proc_stat stat;
+
+	life.result = proc_status(pid, &life.status, NULL);
+	if (life.result == PROC_SEEN && !life.status.in_exec && !is_skipped(l, pid) &&
+	    proc_stat(pid, &stat) == PROC_SEEN)
+		life.start_ticks = stat.start_ticks;
+	return life;
+}
+
+static bool is_life_of(const struct life *life, uint64_t id)
+{
+	return life->result == PROC_SEEN &&
+	       life->start_ticks / (uint64_t)sysconf(_SC_CLK_TCK) <= id >> LINEAGE_PID_BITS;
+}
+
+/* One process may have lost thousands of locks, so @last remembers it. */
+static bool exists(const struct lineage *l, uint64_t id, struct life *last)
+{
+	if (last->status.process != lineage_pid(id) || id == 0)
+		*last = life_of(l, lineage_pid(id));
+	return is_life_of(last, id);
+}
+
+/* A process exists on while it exits, and while other threads outlive its first one. */
+static bool runs(const struct lineage *l, uint64_t id, struct life *last)
+{
+	return exists(l, id, last) && last->status.has_memory;
+}
+
+/* ---- the table of processes ---- */
+
+static int compare_pids(const void *a, const void *b)
+{
+	return ((const struct process *)a)->pid - ((const struct process *)b)->pid;
+}
+
+static struct process *find(const struct lineage *l, pid_t pid)
+{
+	size_t count = l->processes.len / sizeof(struct process);
+
+	return count == 0 ? NULL
+			  : bsearch(&(struct process){.pid = pid}, l->processes.data, count,
+				    sizeof(struct process), compare_pids);
+}
+
+/* Is @pid, or one of its ancestors, the process @top? With 0: is one of them tied? */
+static bool descends(const struct lineage *l, pid_t pid, pid_t top)
+{
+	const struct process *p = find(l, pid);
+
+	for (unsigned i = 0; p && i < ANCESTORS_MAX; i++, p = find(l, p->parent))
+		if (top ? p->pid == top : p->is_tied)
+			return true;
+	return false;
+}
+
+static void tie(struct lineage *l, pid_t pid, const struct lineage_file *f)
+{
+	CHECK(f->lost);
+	append(&l->ties, &(struct tie){pid, (size_t)(f - l->files)}, sizeof(struct tie));
+}
+
+void lineage_weigh(struct lineage *l)
+{
+	const struct tie *t;
+	struct process *p;
+
+	EACH(p, l->processes) {
+		p->is_tied = false;
+	}
+	EACH(t, l->ties) {
+		if (!l->files[t->file].lifted && (p = find(l, t->pid)) != NULL)
+			p->is_tied = true;
+	}
 }
 
 /* 0 unless the descriptor is of this mount. Sends no request. */
-static uint64_t inode_at(const struct lineage *l, DIR *descriptors, const char *name)
+static uint64_t inode_at(struct lineage *l, const struct proc_list *fds)
 {
 	struct statx sx;
 
-	if (statx(dirfd(descriptors), name, AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, STATX_INO, &sx))
+	l->steps++;
+	if (statx(fds->dir, fds->name, AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, STATX_INO, &sx) != 0)
 		return 0;
 	return makedev(sx.stx_dev_major, sx.stx_dev_minor) == l->device ? sx.stx_ino : 0;
 }
 
-static DIR *open_descriptors(pid_t pid)
+/* False: the search leaves the process out. */
+static bool visit(struct lineage *l, pid_t pid)
 {
-	char path[64];
-
-	snprintf(path, sizeof(path), "/proc/%d/fd", pid);
-	return opendir(path);
+	l->at = pid;
+	l->steps++;
+	return !is_skipped(l, pid);
 }
 
-static struct lineage_verdict judge_descriptors(const struct lineage *l, const struct chain *c,
-						uint32_t member, struct opens *seen)
+/* ---- holders ---- */
+
+static void find_holder(struct lineage *l, struct lineage_file *f, uint64_t id, struct life *last)
 {
-	struct lineage_verdict v = {.state = LINEAGE_FREE, .holder = c->pids[member]};
-	const struct dirent *e;
-	DIR *dir = open_descriptors(v.holder);
-
-	CHECK(member < c->count);
-	if (!dir) {
-		v.state = member > 0 && is_invisible(errno) ? LINEAGE_FREE : LINEAGE_UNKNOWN;
-		return v;
-	}
-	while (v.state == LINEAGE_FREE && (e = readdir(dir)) != NULL) {
-		struct descriptor d = {.pid = v.holder, .fd = (int)strtol(e->d_name, NULL, 10)};
-
-		d.ino = inode_at(l, dir, e->d_name);
-		v.file = find_unheld(l, d.ino);
-		if (d.ino == 0 || v.file == l->count)
-			continue;
-		if (seen->count == OPENS_MAX)
-			v.state = LINEAGE_UNKNOWN;
-		else if (is_inherited(l, c, seen, d))
-			v.state = LINEAGE_FENCED;
-	}
-	closedir(dir);
-	return v;
-}
-
-/* From the top, so that an ancestor's own open file hides no heir. */
-static struct lineage_verdict judge_heirs(const struct lineage *l, const struct chain *c,
-					  bool lenient)
-{
-	struct lineage_verdict v = {.state = LINEAGE_FREE};
-	struct opens seen = {.lenient = lenient};
-
-	for (uint32_t i = c->count; i > 0 && v.state == LINEAGE_FREE; i--)
-		v = judge_descriptors(l, c, i - 1, &seen);
-	CHECK(v.state != LINEAGE_FENCED || lacks_holder(&l->files[v.file]));
-	return v;
-}
-
-/* Looks only at the first process of the chain. */
-static bool has_unheld(const struct lineage *l, const struct chain *c)
-{
-	struct opens seen = {.count = 0};
-
-	(void)judge_descriptors(l, c, 0, &seen);
-	return seen.count > 0;
-}
-
-static void find_heirs(struct lineage *l, bool lenient)
-{
-	DIR *proc = opendir("/proc");
-	const struct dirent *e;
-	struct lineage_verdict v;
-	struct chain c;
-
-	if (!proc)
+	(void)visit(l, lineage_pid(id));
+	if (!exists(l, id, last))
 		return;
-	while (may_have_heirs(l) && (e = readdir(proc)) != NULL) {
-		if (!find_chain((pid_t)strtol(e->d_name, NULL, 10), &c))
+	tie(l, lineage_pid(id), f);
+	if (runs(l, id, last))
+		f->holder = id;
+}
+
+static bool lacks_holder(const struct lineage_file *f)
+{
+	return f->lost && !f->holder;
+}
+
+static void find_holders(struct lineage *l)
+{
+	struct life opener = {0}, locker = {0};
+
+	for (struct lineage_file *f = l->files; f < l->files + l->count; f++) {
+		CHECK(f->lost || f->locker == 0);
+		if (!f->lost)
 			continue;
-		while (has_unheld(l, &c) &&
-		       (v = judge_heirs(l, &c, lenient)).state == LINEAGE_FENCED)
-			l->files[v.file].holder = v.holder;
+		find_holder(l, f, f->opener, &opener);
+		find_holder(l, f, f->locker, &locker);
+		l->has_heirs |= lacks_holder(f);
 	}
-	closedir(proc);
 }
 
-void lineage_find_heirs(struct lineage *l)
+/* ---- heirs: they have inherited the descriptor of a holder that has ended ---- */
+
+static void list_descriptors(struct lineage *l, pid_t pid, struct buf *found)
 {
-	find_heirs(l, true); /* a certain heir is the better one to name */
-	find_heirs(l, false);
-}
+	for (struct proc_list fds = proc_descriptors(pid); proc_list_next(&fds);) {
+		struct descriptor d = {inode_at(l, &fds), pid, fds.number};
+		const struct lineage_file *f = l->files, *end = f + l->count;
 
-/* ---- the verdict ---- */
-
-struct lineage_verdict lineage_judge(const struct lineage *l, uint64_t id)
-{
-	pid_t pid = lineage_pid(id);
-	struct chain c;
-
-	if (!find_chain(pid, &c) || (id != lineage_present(pid) && replaces(life_of(pid), id)))
-		return (struct lineage_verdict){.state = LINEAGE_UNKNOWN};
-	for (size_t i = 0; i < l->count; i++) {
-		const struct lineage_file *f = &l->files[i];
-
-		if (f->lost && includes(&c, f->locker))
-			return (struct lineage_verdict){LINEAGE_FENCED, i, lineage_pid(f->locker)};
-		if (f->lost && includes(&c, f->opener))
-			return (struct lineage_verdict){LINEAGE_FENCED, i, lineage_pid(f->opener)};
+		while (d.ino && f < end && (f->ino != d.ino || !lacks_holder(f)))
+			f++;
+		if (d.ino && f < end)
+			append(found, &d, sizeof(d));
 	}
-	return may_have_heirs(l) ? judge_heirs(l, &c, false)
-				 : (struct lineage_verdict){.state = LINEAGE_FREE};
 }
 
-/* ---- users: they can store to the pages of a file whose opener has ended ---- */
+/* Where kcmp is forbidden, a process seems to share with its ancestors, and to have no copies. */
+static bool share_file(const struct descriptor *a, const struct descriptor *b)
+{
+	long order = syscall(SYS_kcmp, a->pid, b->pid, KCMP_FILE, a->fd, b->fd);
 
-enum use { USE_NONE, USE_HIDDEN, USE_SEEN };
+	return order < 0 ? errno == EBADF || a->pid != b->pid : order == 0;
+}
+
+/* The open files of that inode in the process of @d and in its ancestors. */
+static size_t count_had(struct lineage *l, const struct buf *all, const struct descriptor *d)
+{
+	const struct descriptor *a, *b;
+	struct buf had = BUF_INIT;
+	size_t count;
+
+	EACH(a, *all) {
+		bool is_new = a->ino == d->ino && descends(l, d->pid, a->pid);
+
+		EACH(b, had) {
+			is_new = is_new && !share_file(a, b);
+		}
+		if (is_new)
+			append(&had, a, sizeof(*a));
+		l->steps++;
+	}
+	count = had.len / sizeof(*a);
+	buf_release(&had);
+	return count;
+}
+
+/* With @lenient, a file that its opener may have closed explains a descriptor, too. */
+static size_t count_opened(const struct lineage *l, const struct descriptor *d, bool lenient)
+{
+	struct life last = {0};
+	size_t count = 0;
+
+	for (const struct lineage_file *f = l->files; f < l->files + l->count; f++)
+		count += f->ino == d->ino && !f->lost && f->opener && (!f->closed || lenient) &&
+			 descends(l, d->pid, lineage_pid(f->opener)) && exists(l, f->opener, &last);
+	return count;
+}
+
+/* A certain heir is the better one to name as the holder, so those come first. */
+static void find_heirs(struct lineage *l, const struct buf *all, bool lenient)
+{
+	const struct descriptor *d, *last = NULL;
+
+	EACH(d, *all) {
+		bool is_repeated = last && last->pid == d->pid && last->ino == d->ino;
+
+		last = d;
+		if (is_repeated || !visit(l, d->pid) ||
+		    count_had(l, all, d) <= count_opened(l, d, lenient))
+			continue;
+		for (struct lineage_file *f = l->files; f < l->files + l->count; f++) {
+			if (!f->lost || f->ino != d->ino ||
+			    (f->holder && (f->holder == f->opener || f->holder == f->locker)))
+				continue;
+			tie(l, d->pid, f);
+			f->holder = f->holder ? f->holder : id_at(l->second, d->pid);
+		}
+	}
+}
+
+/* A process that forks and exits meanwhile has a child with a larger pid, which the list reaches. */
+static bool read_processes(struct lineage *l)
+{
+	struct proc_list all = proc_processes();
+	struct buf descriptors = BUF_INIT;
+	bool complete = all.result == PROC_SEEN;
+
+	while (proc_list_next(&all)) {
+		struct proc_status status;
+		enum proc_result result = proc_status(all.number, &status, NULL);
+
+		complete &= result != PROC_UNKNOWN;
+		if (result != PROC_SEEN)
+			continue;
+		append(&l->processes, &(struct process){.pid = all.number, .parent = status.parent},
+		       sizeof(struct process));
+		if (visit(l, all.number) && l->has_heirs)
+			list_descriptors(l, all.number, &descriptors);
+	}
+	l->second = present_second();
+	find_heirs(l, &descriptors, true);
+	find_heirs(l, &descriptors, false);
+	buf_release(&descriptors);
+	return complete;
+}
+
+/* ---- uses: who can store to the pages of which inode ---- */
+
+static void add_use(struct lineage *l, struct use use)
+{
+	const struct use *last = l->uses.len ? (void *)(l->uses.data + l->uses.len - sizeof(use)) : NULL;
+
+	if (!last || last->ino != use.ino || last->pid != use.pid || last->risk != use.risk)
+		append(&l->uses, &use, sizeof(use));
+}
+
+static void note_use(struct lineage *l, pid_t pid, uint64_t ino, enum lineage_risk risk)
+{
+	if (descends(l, pid, 0)) {
+		add_use(l, (struct use){ino, pid, risk});
+		return;
+	}
+	for (struct lineage_file *f = l->files; f < l->files + l->count; f++)
+		f->unowned &= f->ino != ino || f->opener == 0;
+}
 
 /* The mode of a link in /proc tells how its file is open. */
-static enum use use_by_descriptor(const struct lineage *l, pid_t pid, uint64_t ino)
+static void find_open_files(struct lineage *l, pid_t pid)
 {
-	DIR *dir = open_descriptors(pid);
-	const struct dirent *e;
-	bool found = false;
-	struct stat st;
+	for (struct proc_list fds = proc_descriptors(pid); proc_list_next(&fds);) {
+		uint64_t ino = inode_at(l, &fds);
+		struct stat st;
 
-	if (!dir)
-		return USE_HIDDEN;
-	while (!found && (e = readdir(dir)) != NULL)
-		found = inode_at(l, dir, e->d_name) == ino &&
-			fstatat(dirfd(dir), e->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
-			st.st_mode & S_IRUSR && st.st_mode & S_IWUSR;
-	closedir(dir);
-	return found ? USE_SEEN : USE_NONE;
-}
-
-static enum use use_by_mapping(const struct lineage *l, pid_t pid, uint64_t ino)
-{
-	char line[TEXT_SIZE], file[64];
-	bool found = false;
-	FILE *maps;
-
-	snprintf(line, sizeof(line), "/proc/%d/maps", pid);
-	maps = is_in_exec(pid) ? NULL : fopen(line, "re");
-	if (!maps)
-		return USE_HIDDEN;
-	snprintf(file, sizeof(file), " %02x:%02x %" PRIu64 " ", major(l->device), minor(l->device),
-		 ino);
-	while (!found && fgets(line, sizeof(line), maps))
-		found = strstr(line, file) && (strstr(line, "w-s ") || strstr(line, "wxs "));
-	(void)fclose(maps);
-	return found ? USE_SEEN : USE_NONE;
-}
-
-/* munmap hides a mapping before it writes the pages back, so no user at all proves nothing. */
-static struct lineage_verdict judge_users(const struct lineage *l, uint64_t ino)
-{
-	struct lineage_verdict all = {.state = LINEAGE_UNKNOWN}, one;
-	DIR *proc = opendir("/proc");
-	const struct dirent *e;
-
-	if (!proc)
-		return all;
-	while (all.state != LINEAGE_FENCED && (e = readdir(proc)) != NULL) {
-		pid_t pid = (pid_t)strtol(e->d_name, NULL, 10);
-		enum use use = use_by_descriptor(l, pid, ino);
-
-		if (use == USE_NONE)
-			use = use_by_mapping(l, pid, ino);
-		if (use == USE_NONE)
-			continue;
-		one = lineage_judge(l, lineage_present(pid));
-		if (one.state == LINEAGE_FENCED || (one.state == LINEAGE_FREE && use == USE_SEEN))
-			all = one;
+		if (ino && fstatat(fds.dir, fds.name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
+		    st.st_mode & S_IRUSR && st.st_mode & S_IWUSR)
+			note_use(l, pid, ino, LINEAGE_OPEN);
 	}
-	closedir(proc);
-	return all;
 }
 
-struct lineage_verdict lineage_judge_opener(const struct lineage *l, uint64_t id, uint64_t ino)
+/* A line is "FROM-TO rw-s OFFSET MAJOR:MINOR INODE PATH". mprotect can make `r--s` writable. */
+static void find_mappings(struct lineage *l, pid_t pid)
 {
-	struct lineage_verdict v = lineage_judge(l, id);
-	pid_t pid = lineage_pid(id);
+	char device[sizeof(" 00000000:00000000 ")], *rest = NULL;
+	struct buf maps = BUF_INIT;
+	struct proc_status status;
 
-	CHECK(pid != 0);
-	CHECK(ino != 0);
+	snprintf(device, sizeof(device), " %02x:%02x ", major(l->device), minor(l->device));
+	if (proc_status(pid, &status, NULL) == PROC_SEEN && !status.in_exec &&
+	    proc_read(pid, "maps", &maps) == PROC_SEEN)
+		rest = (char *)maps.data;
+	while (rest) {
+		const char *line = strsep(&rest, "\n"), *mode = strchr(line, ' ');
+		const char *ino = mode ? strstr(mode, device) : NULL;
+
+		if (ino && ino - mode > 4 && mode[2] == 'w' && mode[4] == 's')
+			note_use(l, pid, strtoull(ino + strlen(device), NULL, 10), LINEAGE_MAPPED);
+	}
+	buf_release(&maps);
+}
+
+static bool has_unowned(const struct lineage *l)
+{
+	for (size_t i = 0; i < l->count; i++)
+		if (l->files[i].unowned && l->files[i].opener)
+			return true;
+	return false;
+}
+
+/* munmap hides a mapping before it writes the pages back. So a fenced opener counts even without a
+ * descriptor, and the file of one that has ended needs a free process that has it. */
+static void find_uses(struct lineage *l)
+{
+	struct life last = {0};
+	const struct process *p;
+	bool wants_free;
+
+	for (struct lineage_file *f = l->files; f < l->files + l->count; f++) {
+		(void)visit(l, lineage_pid(f->opener));
+		f->unowned = f->maps && !exists(l, f->opener, &last);
+		if (f->maps && !f->unowned && descends(l, lineage_pid(f->opener), 0))
+			add_use(l, (struct use){f->ino, lineage_pid(f->opener), LINEAGE_OPEN});
+	}
+	wants_free = has_unowned(l);
+	EACH(p, l->processes) {
+		if ((!wants_free && !descends(l, p->pid, 0)) || !visit(l, p->pid))
+			continue;
+		find_open_files(l, p->pid);
+		find_mappings(l, p->pid);
+		wants_free = wants_free && has_unowned(l);
+	}
 	for (const struct lineage_file *f = l->files; f < l->files + l->count; f++)
-		if (f->lost && (lineage_pid(f->opener) == pid || lineage_pid(f->locker) == pid))
-			return v;
-	return v.state == LINEAGE_UNKNOWN ? judge_users(l, ino) : v;
+		if (f->unowned)
+			add_use(l, (struct use){f->ino, 0, LINEAGE_OPEN});
+}
+
+void lineage_search(struct lineage *l)
+{
+	CHECK(l->processes.len == 0);
+	find_holders(l);
+	l->complete = read_processes(l);
+	lineage_weigh(l);
+	find_uses(l);
+}
+
+enum lineage_risk lineage_risk(const struct lineage *l, uint64_t ino)
+{
+	enum lineage_risk risk = l->complete ? LINEAGE_SAFE : LINEAGE_OPEN;
+	const struct use *u;
+
+	EACH(u, l->uses) {
+		if (u->ino == ino && u->risk > risk && (u->pid == 0 || descends(l, u->pid, 0)))
+			risk = u->risk;
+	}
+	return risk;
+}
+
+void lineage_release(struct lineage *l)
+{
+	buf_release(&l->skipped);
+	buf_release(&l->processes);
+	buf_release(&l->ties);
+	buf_release(&l->uses);
+}
+
+/* ---- a later caller ---- */
+
+/* The children of an ancestor that has just ended have another parent. A hidden ancestor ends the
+ * chain. */
+static enum proc_result find_ancestor(const struct lineage *l, pid_t pid, pid_t *ancestor)
+{
+	*ancestor = 0;
+	for (unsigned i = 0; i < ANCESTORS_MAX; i++) {
+		struct life life = life_of(l, pid);
+
+		if (life.result != PROC_SEEN)
+			return life.result == PROC_HIDDEN && i > 0 ? PROC_SEEN : life.result;
+		if (find(l, pid) && is_life_of(&life, id_at(l->second, pid)))
+			*ancestor = pid;
+		pid = life.status.parent;
+		if (*ancestor || pid == 0)
+			return PROC_SEEN;
+	}
+	return PROC_UNKNOWN;
+}
+
+static bool is_outdated(const struct lineage *l)
+{
+	struct life last = {0};
+
+	for (const struct lineage_file *f = l->files; f < l->files + l->count; f++)
+		if (f->holder && !f->lifted && !runs(l, f->holder, &last))
+			return true;
+	return false;
+}
+
+/* It may be an heir that the search could not see. */
+static bool hides_descriptors(const struct lineage *l, pid_t pid)
+{
+	char path[PROC_PATH_SIZE];
+
+	return l->has_heirs && access(proc_path(path, pid, "fd"), R_OK) != 0;
+}
+
+void lineage_judge(const struct lineage *l, pid_t thread, struct lineage_verdict *v)
+{
+	enum proc_result result = PROC_GONE;
+	struct proc_status caller;
+	struct life life;
+
+	(void)proc_status(thread, &caller, NULL);
+	life = life_of(l, caller.process);
+	if (v->state == LINEAGE_KNOWN && v->process == caller.process && life.start_ticks != 0 &&
+	    v->start_ticks == life.start_ticks)
+		return;
+	*v = (struct lineage_verdict){.process = caller.process, .start_ticks = life.start_ticks};
+	for (unsigned i = 0; result == PROC_GONE && i < WALKS_MAX; i++)
+		result = find_ancestor(l, caller.process, &v->ancestor);
+	if (is_outdated(l)) /* after the walk, which the holder's end may have cut short */
+		v->state = LINEAGE_OUTDATED;
+	else if (l->complete && result == PROC_SEEN && !hides_descriptors(l, thread))
+		v->state = LINEAGE_KNOWN;
+}
+
+bool lineage_fences(const struct lineage *l, const struct lineage_verdict *v)
+{
+	return v->state != LINEAGE_KNOWN || descends(l, v->ancestor, 0);
 }

@@ -12,22 +12,20 @@ struct mount_fence {
 	struct mount *mount;
 	uint32_t chunks;		      /* of the shared state, whose grants the table has */
 	pid_t processes[MOUNT_FENCE_THREADS]; /* by thread: guesses for lineage_identify */
-	struct mount_verdict {
-		uint64_t id, changes, until_ns; /* it holds while the table has so many changes */
-		int err;
-		uint64_t ino; /* for lineage_judge_opener; or 0 */
-	} verdicts[MOUNT_FENCE_THREADS], named; /* named: only the times, of the digest's list */
+	struct fence_search *search;	      /* the last one; NULL: none, or no fence stands */
+	uint64_t named_ns;		      /* of the last look whether the holders still run */
+	bool renamed;			      /* the digest's list, since the last report */
 };
 
 /* ---- mount_grants.c: who believes in which lock ---- */
 
 void mount__fence_new(struct mount *mt);
-void mount__fence_free(struct mount *mt);
 /* A successor calls this when its handles are final, and before any request runs. */
 void mount__fence_inherit(struct mount *mt);
 uint64_t mount__fence_opener(const struct mount_handle *h);  /* an id of lineage.h */
 uint64_t mount__fence_file(const struct mount_handle *h);    /* for fs_grant.file */
 uint32_t mount__fence_caller(const struct mount_request *r); /* its thread; 0: unknown */
+uint32_t mount__fence_process(struct mount *mt, pid_t thread); /* 0: unknown */
 
 /* From an operation. The last three may wait. */
 void mount__fence_opened(uint64_t fh);
@@ -39,13 +37,23 @@ void mount__fence_unlocked(fuse_req_t req, uint64_t fh, const struct fs_lock *ra
 /* Before a lost lock of @ino goes: fails the changes that fenced programs still have in memory. */
 void mount__fence_purge(fuse_req_t req, fs_ino ino);
 
-/* ---- mount_verdict.c: who may change files. All may wait. ---- */
+/* ---- mount_verdict.c: who may change files ---- */
 
+/* These never wait. */
+void mount__fence_free(struct mount *mt);
+void mount__fence_search(struct mount *mt);	      /* starts the search if one is due */
+void mount__fence_weigh_open(struct mount_handle *h); /* from the operation that has opened it */
+/* ERR_LOCK_LOST if the fence has dropped pages of the file, or will, since @fh was opened. */
+int mount__fence_spoiled(const struct mount *mt, uint64_t fh);
+
+/* These wait for the search, whatever signals come. */
 int mount__fence_judge(struct fs_fence *x, uint32_t thread); /* for fs_fence_ops */
-/* If it refuses, it also discards the file's pages. */
-int mount__fence_judge_mapper(struct mount *mt, const struct mount_handle *h);
+int mount__fence_may_open(int flags);			     /* from an operation */
+int mount__fence_may_lock(struct mount *mt, uint64_t fh);    /* as mount__fence_spoiled */
+bool mount__fence_has_pages(struct mount *mt, uint64_t node); /* can a fenced process store there? */
+void mount__fence_refused(struct mount_pages *p); /* a write-back has got ERR_LOCK_LOST */
 /* For a transaction's begin and commit by @thread, as the kernel has named it. */
 int mount__fence_admit(struct mount *mt, pid_t thread, struct msg *m);
-bool mount__fence_report(struct mount *mt); /* true: it has renewed the digest's list */
+bool mount__fence_report(struct mount *mt); /* true: the digest's list has changed */
 
 #endif

@@ -19,13 +19,19 @@ uint32_t mount__fence_caller(const struct mount_request *r)
 	return r->mount->own_proc ? ((const struct fuse_in_header *)r->buf.mem)->pid : 0;
 }
 
+static uint64_t identify(struct mount *mt, uint32_t thread)
+{
+	return lineage_identify((pid_t)thread, &mt->fence->processes[thread % MOUNT_FENCE_THREADS]);
+}
+
 static uint64_t identify_caller(void)
 {
-	const struct mount_request *r = mount__request();
-	uint32_t thread = mount__fence_caller(r);
+	return identify(mount__request()->mount, mount__fence_caller(mount__request()));
+}
 
-	return lineage_identify((pid_t)thread,
-				&r->mount->fence->processes[thread % MOUNT_FENCE_THREADS]);
+uint32_t mount__fence_process(struct mount *mt, pid_t thread)
+{
+	return (uint32_t)lineage_pid(identify(mt, (uint32_t)thread));
 }
 
 /* A server of 0.5.0 leaves `process` as it was when it uses an entry again. */
@@ -70,6 +76,7 @@ void mount__fence_opened(uint64_t fh)
 
 	h->shared->process = identify_caller() | seal_of(h);
 	h->with_opener = true;
+	mount__fence_weigh_open(h);
 }
 
 void mount__fence_flushed(uint64_t fh)
@@ -103,13 +110,19 @@ void mount__fence_closed(uint64_t fh, enum fs_grant_state state)
 			mount__fence_file(h), state);
 }
 
-/* True: the opener of @h is fenced, and the kernel may have pages of the file. */
-static bool discard_pages(struct mount *mt, const struct mount_handle *h)
+static bool may_have_stores(struct mount *mt, uint64_t node)
 {
-	const struct mount_pages *p = mount__pages_of(mt, h->shared->node);
+	return mount__pages_may_be_dirty(mount__pages_of(mt, node));
+}
 
-	return p && (p->inode->filled || p->asked != p->done) &&
-	       mount__fence_judge_mapper(mt, h) == ERR_LOCK_LOST;
+/* True: the kernel may have pages of the file, with stores of a fenced process. */
+static bool discard_pages(struct mount *mt, uint64_t node)
+{
+	if (!may_have_stores(mt, node) || !mount__fence_has_pages(mt, node) ||
+	    !may_have_stores(mt, node)) /* it may have been closed during the search */
+		return false;
+	mount__pages_discard(mount__pages_of(mt, node));
+	return true;
 }
 
 void mount__fence_purge(fuse_req_t req, fs_ino ino)
@@ -122,7 +135,7 @@ void mount__fence_purge(fuse_req_t req, fs_ino ino)
 	for (const struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;) {
 		uint64_t node = h->shared->node;
 
-		if (discard_pages(mt, h)) /* the program's later stores must work */
+		if (discard_pages(mt, node)) /* the program's later stores must work */
 			(void)mount__pages_refresh(mt, node);
 	}
 }
@@ -137,7 +150,7 @@ void mount__fence_released(uint64_t fh)
 	if (own->shared->write_error && fs_fence_has_lost(&mt->fence->table, own->shared->node))
 		while ((h = mount__handle_next(mt, h)) != NULL)
 			if (h != own)
-				(void)discard_pages(mt, h);
+				(void)discard_pages(mt, h->shared->node);
 	mount__fence_closed(fh, FS_GRANT_LOST);
 }
 
@@ -227,10 +240,4 @@ void mount__fence_inherit(struct mount *mt)
 		adopt_grants(mt->fence);
 	if (mt->after_crash)
 		fs_fence_raise(&mt->fence->table);
-}
-
-void mount__fence_free(struct mount *mt)
-{
-	fs_fence_release(&mt->fence->table);
-	mem_free(mt->fence);
 }

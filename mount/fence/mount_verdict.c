@@ -1,4 +1,4 @@
-/* Judges callers while a fence stands, and names the processes that keep it standing. */
+/* Runs the search after a loss, judges callers and pages by it, and names the holders. */
 #include <fcntl.h>
 #include <linux/fuse.h>
 #include <stdio.h>
@@ -10,119 +10,60 @@
 #include "mount/fence/lineage.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/mount_calls.h"
+#include "mount/views/mount_views.h"
 
-#define VERDICT_NS (100 * NS_PER_MS) /* too short for the kernel to use all pids up */
-#define NAMED_NS   (5 * NS_PER_S)
-#define INQUIRY_NS (5 * NS_PER_S) /* then a process in exec probably waits for the judged call */
+#define VERDICTS 256u /* that a search remembers; direct-mapped by process */
+#define NAMED_NS (5 * NS_PER_S)
+#define TRIES	 3u /* of a verdict that exec has blocked */
 
-_Static_assert(LINEAGE_NAME_SIZE == sizeof(((struct digest_fenced *)0)->process), "a name fits");
+_Static_assert(PROC_NAME_SIZE == sizeof(((struct digest_fenced *)0)->process), "a name fits");
 
-/* ---- a thread looks into /proc ---- */
-
-struct inquiry {
+struct fence_search {
 	struct mount_job job;
-	uint64_t id;  /* to judge; 0: it searches for all holders */
-	uint64_t ino; /* for lineage_judge_opener; or 0 */
-	struct lineage_verdict verdict;
+	uint64_t losses, lifts; /* of the table: at the start; when it was last weighed */
+	bool blocked, outdated, applied;
 	struct lineage lineage; /* its files lie behind the grants, and the lost ones come first */
+	struct lineage_verdict verdicts[VERDICTS];
 	size_t grant_count;
 	struct fs_grant grants[];
 };
 
-static void inquiry_main(struct mount_job *job)
+struct judgement {
+	struct mount_job job;
+	struct fence_search *search; /* joined */
+	pid_t thread;
+	struct lineage_verdict verdict;
+};
+
+static bool can_dirty_pages(const struct mount_handle *h)
 {
-	struct inquiry *q = container_of(job, struct inquiry, job);
-
-	lineage_survey(&q->lineage);
-	if (q->ino)
-		q->verdict = lineage_judge_opener(&q->lineage, q->id, q->ino);
-	else if (q->id)
-		q->verdict = lineage_judge(&q->lineage, q->id);
-	else if (job->mount->own_proc)
-		lineage_find_heirs(&q->lineage);
-}
-
-static void add_file(struct buf *files, struct lineage_file f)
-{
-	buf_add(files, &f, sizeof(f));
-	buf_must(files);
-}
-
-/* A signal does not end the wait: an unlock must know whose pages to discard. */
-static void await_inquiry(struct mount *mt, struct inquiry *q)
-{
-	uint64_t end_ns = env_mono_ns(loop_env(mt->loop)) + INQUIRY_NS;
-	bool interrupted = false;
-
-	while (!q->job.done && fiber_cond_wait(&q->job.ended, end_ns) != ERR_TIMEOUT) {
-		interrupted |= fiber_interrupted();
-		fiber_interrupt_clear();
-	}
-	if (interrupted)
-		fiber_interrupt(fiber_self());
-}
-
-/* The caller leaves the job, and reads the rest only if it is done. */
-static struct inquiry *inquire(struct mount *mt, uint64_t id, uint64_t ino)
-{
-	struct fs_fence *x = &mt->fence->table;
-	const struct fs_fence_entry *e;
-	struct buf files = BUF_INIT;
-	struct inquiry *q;
-	size_t lost = 0;
-
-	LIST_FOREACH(e, &x->lost, lost_link) {
-		add_file(&files,
-			 (struct lineage_file){fs_ino_shown(e->grant->ino), e->grant->opener,
-					       e->grant->locker, .lost = true});
-		lost++;
-	}
-	for (const struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;)
-		if (fs_fence_has_lost(x, h->shared->node))
-			add_file(&files, (struct lineage_file){.ino = fs_ino_shown(h->shared->node),
-							       .opener = mount__fence_opener(h),
-							       .closed = !h->with_opener});
-	q = mem_must_alloc(sizeof(*q) + lost * sizeof(q->grants[0]) + files.len);
-	LIST_FOREACH(e, &x->lost, lost_link)
-		q->grants[q->grant_count++] = *e->grant;
-	q->id = id;
-	q->ino = ino;
-	q->lineage = (struct lineage){mt->device, (void *)(q->grants + lost),
-				      files.len / sizeof(struct lineage_file)};
-	if (files.len > 0)
-		memcpy(q->lineage.files, files.data, files.len);
-	buf_release(&files);
-	mount__job_start(mt->pools[MOUNT_POOL_PROC], &q->job, inquiry_main);
-	await_inquiry(mt, q);
-	return q;
-}
-
-static struct mount_verdict verdict_for(const struct mount *mt, uint64_t id, uint64_t span_ns)
-{
-	const struct fs_fence *x = &mt->fence->table;
-
-	return (struct mount_verdict){id, x->losses + x->lifts,
-				      env_mono_ns(loop_env(mt->loop)) + span_ns, 0, 0};
-}
-
-static bool still_holds(const struct mount *mt, const struct mount_verdict *v, uint64_t id)
-{
-	struct mount_verdict now = verdict_for(mt, id, 0);
-
-	return v->id == id && v->changes == now.changes && v->until_ns > now.until_ns;
+	return h->shared->kind == HANDOVER_FILE && (h->shared->flags & O_ACCMODE) == O_RDWR &&
+	       h->shared->node < NODE_PRIVATE;
 }
 
 /* ---- naming ---- */
 
+static bool lists(const struct digest_fenced *list, uint32_t count, pid_t pid)
+{
+	for (uint32_t i = 0; i < count; i++)
+		if (list[i].pid == (uint32_t)pid)
+			return true;
+	return false;
+}
+
 static void describe(struct mount *mt, const struct fs_grant *g, pid_t holder,
 		     struct digest_fenced *d)
 {
+	struct proc_status status;
+
 	*d = (struct digest_fenced){.inode = fs_ino_shown(g->ino),
 				    .start = g->start,
 				    .end = g->end,
 				    .pid = (uint32_t)holder,
 				    .flock = g->kind == FS_LOCK_FLOCK};
-	lineage_name(holder, d->process);
+	(void)proc_status(holder, &status, NULL);
+	if (sscanf(status.name, "%15[ -~]", d->process) != 1)
+		d->process[0] = '?';
 	busy_path(&mt->calls->busy, g->ino, NULL, d->path);
 }
 
@@ -139,66 +80,222 @@ static void log_holder(const struct digest_fenced *d)
 		strcmp(d->path, "...") != 0 ? d->path : "a file", (unsigned long long)d->inode);
 }
 
-static bool lists(const struct digest_fenced *list, uint32_t count, pid_t pid)
-{
-	for (uint32_t i = 0; i < count; i++)
-		if (list[i].pid == (uint32_t)pid)
-			return true;
-	return false;
-}
-
-static void list_holders(struct mount *mt, const struct inquiry *q)
+static void list_holders(struct mount *mt, const struct fence_search *s)
 {
 	struct digest *g = &mt->calls->digest;
 	struct digest_fenced *before = mem_must_dup(g->fenced, sizeof(g->fenced));
 	uint32_t before_count = g->fenced_count;
 
 	g->fenced_count = 0;
-	for (size_t i = 0; i < q->grant_count && g->fenced_count < DIGEST_FENCED_MAX; i++) {
+	for (size_t i = 0; i < s->grant_count && g->fenced_count < DIGEST_FENCED_MAX; i++) {
 		struct digest_fenced *d = &g->fenced[g->fenced_count];
-		pid_t holder = q->lineage.files[i].holder;
+		pid_t holder = lineage_pid(s->lineage.files[i].holder);
 
-		if (lists(g->fenced, g->fenced_count, holder))
+		if (s->lineage.files[i].lifted || lists(g->fenced, g->fenced_count, holder))
 			continue;
-		describe(mt, &q->grants[i], holder, d);
+		describe(mt, &s->grants[i], holder, d);
 		g->fenced_count++;
 		if (!lists(before, before_count, holder))
 			log_holder(d);
 	}
 	mem_free(before);
+	mt->fence->renamed = true;
 }
 
-bool mount__fence_report(struct mount *mt)
+/* ---- the search ---- */
+
+static void search_main(struct mount_job *job)
+{
+	if (job->mount->own_proc)
+		lineage_search(&container_of(job, struct fence_search, job)->lineage);
+}
+
+static void release_search(struct mount_job *job)
+{
+	lineage_release(&container_of(job, struct fence_search, job)->lineage);
+}
+
+static size_t list_files(struct mount *mt, struct buf *files)
+{
+	struct fs_fence *x = &mt->fence->table;
+	const struct fs_fence_entry *e;
+	size_t lost;
+
+	LIST_FOREACH(e, &x->lost, lost_link) {
+		struct lineage_file f = {fs_ino_shown(e->grant->ino), e->grant->opener,
+					 e->grant->locker, .lost = true};
+
+		buf_add(files, &f, sizeof(f));
+	}
+	lost = files->len / sizeof(struct lineage_file);
+	for (struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;) {
+		struct lineage_file f = {fs_ino_shown(h->shared->node), mount__fence_opener(h),
+					 .closed = !h->with_opener, .maps = can_dirty_pages(h)};
+
+		h->searched = f.maps;
+		if (f.maps || fs_fence_has_lost(x, h->shared->node))
+			buf_add(files, &f, sizeof(f));
+	}
+	buf_must(files);
+	return lost;
+}
+
+static void end_search(struct mount_fence *f)
+{
+	if (f->search)
+		mount__job_leave(&f->search->job);
+	f->search = NULL;
+}
+
+/* The new search leaves out the process that has blocked the last one. */
+static void start_search(struct mount *mt)
 {
 	struct mount_fence *f = mt->fence;
-	struct inquiry *q;
+	const struct fence_search *last = f->search;
+	struct buf files = BUF_INIT;
+	size_t lost = list_files(mt, &files);
+	struct fence_search *s = mem_must_alloc(sizeof(*s) + lost * sizeof(s->grants[0]) + files.len);
+	const struct fs_fence_entry *e;
 
-	if ((!fs_fence_stands(&f->table) && mt->calls->digest.fenced_count == 0) ||
-	    still_holds(mt, &f->named, 0))
-		return false;
-	f->named = verdict_for(mt, 0, NAMED_NS);
-	q = inquire(mt, 0, 0);
-	if (q->job.done)
-		list_holders(mt, q);
-	mount__job_leave(&q->job);
-	return true;
+	LIST_FOREACH(e, &f->table.lost, lost_link)
+		s->grants[s->grant_count++] = *e->grant;
+	s->losses = f->table.losses;
+	s->lineage.device = mt->device;
+	s->lineage.files = memcpy(s->grants + lost, files.data, files.len);
+	s->lineage.count = files.len / sizeof(struct lineage_file);
+	buf_release(&files);
+	if (last && last->blocked) {
+		buf_add_slice(&s->lineage.skipped, buf_slice(&last->lineage.skipped));
+		buf_add(&s->lineage.skipped, &(pid_t){last->lineage.at}, sizeof(pid_t));
+		buf_must(&s->lineage.skipped);
+	}
+	end_search(f);
+	f->search = s;
+	s->job.release = release_search;
+	mount__job_start(mt->pools[MOUNT_POOL_PROC], &s->job, search_main);
 }
 
-/* A program may end at its first error, before the next report. */
-static void name_early(struct mount *mt, const struct inquiry *q)
+void mount__fence_search(struct mount *mt)
 {
-	struct digest *g = &mt->calls->digest;
-	struct digest_fenced d;
+	struct mount_fence *f = mt->fence;
 
-	if (lists(g->fenced, g->fenced_count, q->verdict.holder))
-		return;
-	describe(mt, &q->grants[q->verdict.file], q->verdict.holder, &d);
-	log_holder(&d);
-	if (g->fenced_count < DIGEST_FENCED_MAX)
-		g->fenced[g->fenced_count++] = d;
+	if (!fs_fence_stands(&f->table))
+		end_search(f);
+	else if (!f->search || f->search->outdated || f->search->losses != f->table.losses)
+		start_search(mt);
 }
 
-/* ---- judging ---- */
+/* From memory. Once the files from before the search are closed, no fenced process has one. */
+static enum lineage_risk risk_of(const struct mount *mt, uint64_t node)
+{
+	const struct fence_search *s = mt->fence->search;
+	enum lineage_risk risk;
+
+	if (!s || !s->applied || !fs_fence_stands(&mt->fence->table))
+		return LINEAGE_SAFE;
+	risk = lineage_risk(&s->lineage, fs_ino_shown(node));
+	for (const struct mount_handle *h = NULL; risk && (h = mount__handle_next(mt, h)) != NULL;)
+		if (h->shared->node == node && h->searched)
+			return risk;
+	return LINEAGE_SAFE;
+}
+
+static void spoil(struct mount *mt, uint64_t node)
+{
+	static struct logger_limit limit;
+	char path[TRACE_PATH_SIZE];
+	unsigned count = 0;
+
+	for (const struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;) {
+		if (h->shared->node != node || (h->shared->flags & O_ACCMODE) == O_RDONLY)
+			continue;
+		count += !(h->shared->flags & HANDOVER_SPOILED);
+		h->shared->flags |= HANDOVER_SPOILED;
+	}
+	if (count == 0)
+		return;
+	busy_path(&mt->calls->busy, node, NULL, path);
+	logger_write_limited(&limit, DIGEST_FENCED_MAX, LOG_ERROR_,
+			     "a program that has lost a lock shares the pages of " LOG_NAME
+			     " (inode %llu). Those who have it open for writing get EIO until they "
+			     "close it",
+			     path, (unsigned long long)fs_ino_shown(node));
+}
+
+static void apply(struct mount *mt, struct fence_search *s)
+{
+	struct fs_fence *x = &mt->fence->table;
+	bool is_first = !s->applied;
+
+	for (size_t i = 0; i < s->grant_count; i++)
+		s->lineage.files[i].lifted = !fs_fence_still_lost(x, &s->grants[i]);
+	lineage_weigh(&s->lineage);
+	s->lifts = x->lifts;
+	s->applied = true;
+	list_holders(mt, s);
+	for (const struct mount_handle *h = NULL; is_first && (h = mount__handle_next(mt, h)) != NULL;)
+		if (can_dirty_pages(h) && !(h->shared->flags & HANDOVER_SPOILED) &&
+		    risk_of(mt, h->shared->node) == LINEAGE_MAPPED)
+			spoil(mt, h->shared->node);
+}
+
+/* The search for the present losses, which lasts until the next wait. NULL: no fence stands. */
+static struct fence_search *await_search(struct mount *mt)
+{
+	struct mount_fence *f = mt->fence;
+	struct fence_search *s;
+
+	for (mount__fence_search(mt); (s = f->search) != NULL && !s->job.done; mount__fence_search(mt)) {
+		mount__job_join(&s->job);
+		if (!mount__job_await(&s->job, &s->lineage.steps))
+			s->blocked = s->outdated = true;
+		mount__job_leave(&s->job);
+	}
+	if (s && (!s->applied || s->lifts != f->table.lifts))
+		apply(mt, s);
+	return s;
+}
+
+void mount__fence_free(struct mount *mt)
+{
+	end_search(mt->fence);
+	fs_fence_release(&mt->fence->table);
+	mem_free(mt->fence);
+}
+
+/* ---- callers ---- */
+
+static void judgement_main(struct mount_job *job)
+{
+	struct judgement *j = container_of(job, struct judgement, job);
+
+	lineage_judge(&j->search->lineage, j->thread, &j->verdict);
+}
+
+static void release_judgement(struct mount_job *job)
+{
+	mount__job_leave(&container_of(job, struct judgement, job)->search->job);
+}
+
+/* False: exec has blocked the verdict. */
+static bool ask(struct mount *mt, struct fence_search *s, pid_t thread, struct lineage_verdict *v)
+{
+	struct lineage_verdict *known = &s->verdicts[mount__fence_process(mt, thread) % VERDICTS];
+	struct judgement *j = mem_must_alloc(sizeof(*j));
+	bool done;
+
+	*j = (struct judgement){
+		.job.release = release_judgement, .search = s, .thread = thread, .verdict = *known};
+	mount__job_join(&s->job);
+	mount__job_start(mt->pools[MOUNT_POOL_PROC], &j->job, judgement_main);
+	done = mount__job_await(&j->job, NULL);
+	if (done) {
+		*known = *v = j->verdict;
+		s->outdated |= v->state == LINEAGE_OUTDATED;
+	}
+	mount__job_leave(&j->job);
+	return done;
+}
 
 static int refuse_unknown(void)
 {
@@ -211,90 +308,42 @@ static int refuse_unknown(void)
 	return ERR_LOCK_LOST;
 }
 
-static int judge_id(struct mount *mt, uint64_t id, uint64_t ino)
+static int judge_thread(struct mount *mt, pid_t thread)
 {
-	uint32_t pid = (uint32_t)lineage_pid(id);
-	struct mount_verdict *known = &mt->fence->verdicts[(pid + ino) % MOUNT_FENCE_THREADS];
-	struct mount_verdict v = verdict_for(mt, id, VERDICT_NS);
-	struct inquiry *q;
+	struct fence_search *s = await_search(mt);
+	struct lineage_verdict v = {0};
+	bool is_judged = thread == 0;
 
-	if (!fs_fence_stands(&mt->fence->table))
-		return 0;
-	if (pid == 0)
-		return refuse_unknown();
-	if (still_holds(mt, known, id) && known->ino == ino)
-		return known->err;
-	q = inquire(mt, id, ino);
-	if (!q->job.done || q->verdict.state == LINEAGE_UNKNOWN) {
-		v.err = refuse_unknown();
-	} else {
-		v.err = q->verdict.state == LINEAGE_FENCED ? ERR_LOCK_LOST : 0;
-		v.until_ns = env_mono_ns(loop_env(mt->loop)) + VERDICT_NS;
-		v.ino = ino;
-		*known = v;
-		if (v.err)
-			name_early(mt, q);
+	for (unsigned blocked = 0; s && !is_judged && blocked < TRIES;) {
+		struct fence_search *asked = s;
+
+		mount__job_join(&asked->job);
+		is_judged = ask(mt, asked, thread, &v);
+		blocked += !is_judged;
+		s = await_search(mt);
+		is_judged &= s == asked;
+		mount__job_leave(&asked->job);
 	}
-	mount__job_leave(&q->job);
-	return v.err;
-}
-
-static bool can_dirty_pages(const struct mount_handle *h)
-{
-	return h->shared->kind == HANDOVER_FILE && (h->shared->flags & O_ACCMODE) == O_RDWR;
-}
-
-/* /proc does not tell through which open file a process uses an inode. */
-static bool is_only_opener(const struct mount *mt, uint64_t node, uint64_t id)
-{
-	for (const struct mount_handle *h = NULL; (h = mount__handle_next(mt, h)) != NULL;)
-		if (h->shared->node == node && can_dirty_pages(h) &&
-		    lineage_pid(mount__fence_opener(h)) != lineage_pid(id))
-			return false;
-	return true;
-}
-
-/* The kernel keeps a refused page, so the next store of another program would carry its bytes. */
-int mount__fence_judge_mapper(struct mount *mt, const struct mount_handle *h)
-{
-	uint64_t node = h->shared->node, id = mount__fence_opener(h);
-	struct mount_pages *p;
-	bool by_users;
-	int err;
-
-	if (!can_dirty_pages(h))
+	if (!s)
 		return 0;
-	p = mount__pages_of(mt, node);
-	by_users = p && !mount__pages_in_view(p) && lineage_has_ended(id) &&
-		   is_only_opener(mt, node, id);
-	err = judge_id(mt, id, by_users ? fs_ino_shown(node) : 0);
-	p = mount__pages_of(mt, node);
-	if (err && p)
-		mount__pages_discard(p);
-	return err;
+	if (!is_judged || v.state != LINEAGE_KNOWN)
+		return refuse_unknown();
+	return lineage_fences(&s->lineage, &v) ? ERR_LOCK_LOST : 0;
 }
 
-/* All mappings of an inode share its pages, and the kernel names just one of their files. */
-static int judge_write_back(struct mount *mt, uint64_t node)
-{
-	int err = 0;
-
-	for (const struct mount_handle *h = NULL; !err && (h = mount__handle_next(mt, h)) != NULL;)
-		if (h->shared->node == node)
-			err = mount__fence_judge_mapper(mt, h);
-	return err;
-}
-
+/* All mappings of an inode share its pages, and a write-back has no caller. */
 static int judge_request(const struct mount_request *r)
 {
 	const struct fuse_in_header *h = mount__slot_request(r->mount, r->slot);
 	const struct fuse_write_in *write = (const void *)(h + 1);
+	int err;
 
 	if (h->opcode == FUSE_RELEASE || h->opcode == FUSE_RELEASEDIR) /* the mount cleans up */
 		return 0;
 	if (h->opcode == FUSE_WRITE && write->write_flags & FUSE_WRITE_CACHE)
-		return judge_write_back(r->mount, h->nodeid);
-	return judge_id(r->mount, lineage_present((pid_t)mount__fence_caller(r)), 0);
+		return mount__fence_has_pages(r->mount, h->nodeid) ? ERR_LOCK_LOST : 0;
+	err = judge_thread(r->mount, (pid_t)mount__fence_caller(r));
+	return err || h->opcode != FUSE_WRITE ? err : mount__fence_spoiled(r->mount, write->fh);
 }
 
 int mount__fence_judge(struct fs_fence *x, uint32_t thread)
@@ -304,7 +353,7 @@ int mount__fence_judge(struct fs_fence *x, uint32_t thread)
 	const struct mount_request *r;
 
 	if (thread)
-		return judge_id(mt, lineage_present((pid_t)thread), 0);
+		return judge_thread(mt, (pid_t)thread);
 	TAILQ_FOREACH(r, &mt->requests, link)
 		if (&r->trace == call)
 			return judge_request(r);
@@ -314,11 +363,85 @@ int mount__fence_judge(struct fs_fence *x, uint32_t thread)
 /* A later loss dooms the transaction. */
 int mount__fence_admit(struct mount *mt, pid_t thread, struct msg *m)
 {
-	int err = judge_id(mt, lineage_present(mt->own_proc ? thread : 0), 0);
+	int err = judge_thread(mt, mt->own_proc ? thread : 0);
 
 	if (!err)
 		return 0;
 	return msg_set(m, err,
 		       "this program has lost a file lock, so it may change nothing: restart the "
 		       "process that `paxfs locks` shows as lost");
+}
+
+bool mount__fence_report(struct mount *mt)
+{
+	struct mount_fence *f = mt->fence;
+	struct digest *g = &mt->calls->digest;
+	uint64_t now_ns = env_mono_ns(loop_env(mt->loop));
+	struct fence_search *s = await_search(mt);
+	bool renamed;
+
+	if (s && mt->own_proc && now_ns >= f->named_ns + NAMED_NS) {
+		f->named_ns = now_ns;
+		s->outdated |= !s->lineage.complete;
+		(void)ask(mt, s, 0, &(struct lineage_verdict){0});
+		s = await_search(mt);
+	}
+	renamed = f->renamed || (!s && g->fenced_count > 0);
+	f->renamed = false;
+	if (!s)
+		g->fenced_count = 0;
+	return renamed;
+}
+
+/* ---- open files and their pages ---- */
+
+int mount__fence_may_open(int flags)
+{
+	struct mount_request *r = mount__request();
+	int err = (flags & O_ACCMODE) == O_RDONLY
+			  ? 0
+			  : judge_thread(r->mount, (pid_t)mount__fence_caller(r));
+
+	r->losses = r->mount->fence->table.losses;
+	return err;
+}
+
+/* A search for a loss during the open has not seen this file. */
+void mount__fence_weigh_open(struct mount_handle *h)
+{
+	const struct mount_request *r = mount__request();
+	struct mount_fence *f = r->mount->fence;
+
+	if (!f->search || !can_dirty_pages(h))
+		return;
+	if (r->losses != f->table.losses)
+		f->search->outdated = true;
+	else if (risk_of(r->mount, h->shared->node) == LINEAGE_MAPPED)
+		spoil(r->mount, h->shared->node);
+}
+
+bool mount__fence_has_pages(struct mount *mt, uint64_t node)
+{
+	return await_search(mt) && risk_of(mt, node) != LINEAGE_SAFE;
+}
+
+/* The kernel keeps a refused page, so the next store of another program would carry its bytes. */
+void mount__fence_refused(struct mount_pages *p)
+{
+	if (p->done >= p->discards && !mount__fence_has_pages(p->mount, p->inode->ino))
+		return;
+	if (p->done >= p->discards)
+		mount__pages_discard(p);
+	spoil(p->mount, p->inode->ino);
+}
+
+int mount__fence_spoiled(const struct mount *mt, uint64_t fh)
+{
+	return mount__handle(mt, fh)->shared->flags & HANDOVER_SPOILED ? ERR_LOCK_LOST : 0;
+}
+
+int mount__fence_may_lock(struct mount *mt, uint64_t fh)
+{
+	(void)await_search(mt);
+	return mount__fence_spoiled(mt, fh);
 }

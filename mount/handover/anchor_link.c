@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/proc.h"
 #include "base/version.h"
 #include "mount/handover/anchor_protocol.h"
 #include "mount/mount_internal.h"
@@ -29,20 +30,20 @@ static int open_parent_stat(int socket)
 {
 	struct ucred peer;
 	socklen_t len = sizeof(peer);
-	char path[32];
 
 	if (getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &len) != 0 || peer.pid != getppid() ||
-	    !mount__proc_is_ours())
+	    proc_self() != getpid())
 		return -1;
-	snprintf(path, sizeof(path), "/proc/%d/stat", (int)peer.pid);
-	return open(path, O_RDONLY | O_CLOEXEC);
+	return proc_open(peer.pid, "stat");
 }
 
 static bool parent_is_stopped(const struct anchor_link *l)
 {
-	char text[64] = "";
+	struct proc_stat parent;
+	char text[512];
 
-	return pread(l->parent_stat, text, sizeof(text) - 1, 0) > 0 && strstr(text, ") T ");
+	return proc_reread(l->parent_stat, text, sizeof(text)) && proc_parse_stat(text, &parent) &&
+	       parent.state == 'T';
 }
 
 static void freeze_with_parent(struct env_timer *t)

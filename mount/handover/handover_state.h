@@ -44,6 +44,9 @@ enum handover_mark {
 /* A free handle with this `opener` pins its `node` (mount_pins.h). 0.5.0 ignores or reuses it. */
 #define HANDOVER_PIN UINT64_MAX
 
+/* In `flags`: writes and locks fail, because the fence has dropped pages. 0.6.0 ignores it. */
+#define HANDOVER_SPOILED (1u << 30)
+
 struct handover_handle {
 	uint64_t node;	 /* the kernel's id */
 	uint64_t opener; /* `unique` of the request */

@@ -179,7 +179,8 @@ uint64_t mount__handle_new(const struct mount_request *r, enum handover_kind kin
 	h->object = object;
 	h->shared->node = node;
 	h->shared->opener = ((const struct fuse_in_header *)r->buf.mem)->unique;
-	h->shared->flags = (uint32_t)flags;
+	h->searched = false;
+	h->shared->flags = (uint32_t)flags & ~HANDOVER_SPOILED;
 	h->shared->marked = false;
 	h->shared->write_error = 0;
 	h->shared->kind = (uint8_t)kind; /* last, because it makes the entry count */

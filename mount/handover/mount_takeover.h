@@ -13,6 +13,7 @@ struct mount_handle { /* it never moves */
 	void *object; /* an fs_file, open_dir or mount_channel; NULL: it gives ESTALE */
 	LIST_ENTRY(mount_handle) link; /* among the free ones, or the marked ones of its inode */
 	bool with_opener; /* its opener is known to have closed no descriptor of it */
+	bool searched;	  /* it was open with O_RDWR at the fence's last search */
 };
 
 /* Before the answer to @r, which opens @node. Borrows @object. Returns the `fh`. */

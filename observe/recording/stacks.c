@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/msg.h"
+#include "base/proc.h"
 #include "base/stack_signal.h"
 #include "observe/recording/unwind.h"
 
@@ -73,7 +74,7 @@ static bool catch_signal(void)
 	return sigaction(STACK_SIGNAL, &act, NULL) == 0;
 }
 
-static void read_proc(int thread, const char *file, char out[64])
+static void read_proc(int thread, const char *file, char *out, size_t size)
 {
 	char path[64];
 	ssize_t len = 0;
@@ -82,7 +83,7 @@ static void read_proc(int thread, const char *file, char out[64])
 	snprintf(path, sizeof(path), "/proc/self/task/%d/%s", thread, file);
 	fd = open(path, O_RDONLY | O_CLOEXEC);
 	if (fd >= 0) {
-		len = read(fd, out, 63);
+		len = read(fd, out, size - 1);
 		close(fd);
 	}
 	out[len > 0 ? len : 0] = '\0';
@@ -90,15 +91,17 @@ static void read_proc(int thread, const char *file, char out[64])
 
 static void ask(struct slot *s, int thread, bool signals)
 {
-	char stat[64], channel[64], name[17] = "?", state = '?';
+	char text[512], channel[64];
+	struct proc_stat stat;
 	bool waits;
 
-	read_proc(thread, "stat", stat);
-	read_proc(thread, "wchan", channel);
-	(void)sscanf(stat, "%*d (%16[^)]) %c", name, &state);
+	read_proc(thread, "stat", text, sizeof(text));
+	read_proc(thread, "wchan", channel, sizeof(channel));
+	if (!proc_parse_stat(text, &stat))
+		stat = (struct proc_stat){.name = "?", .state = '?'};
 	waits = strlen(channel) > 1;
-	snprintf(s->title, sizeof(s->title), "thread %d %s, state %c%s%s\n", thread, name, state,
-		 waits ? " in " : "", waits ? channel : "");
+	snprintf(s->title, sizeof(s->title), "thread %d %s, state %c%s%s\n", thread, stat.name,
+		 stat.state, waits ? " in " : "", waits ? channel : "");
 	s->count = 0;
 	atomic_store(&s->state, signals ? thread : DONE);
 	if (signals && tgkill(getpid(), thread, STACK_SIGNAL) != 0)

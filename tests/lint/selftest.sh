@@ -162,6 +162,8 @@ accepts purity.sh consensus/c.c '\te->time(e);\n\tmy_time(1);\n\tf("time(");\n\t
 sees processes.sh 'use child_start()' csi/c.c '\t*pid = fork();\n'
 sees processes.sh 'use thread_start()' kv/k.c '\tpthread_create(&t, NULL, f, NULL);\n'
 sees processes.sh 'use mount_scan_next()' tools/t.c '\tf = fopen("/proc/self/mountinfo", "re");\n'
+sees processes.sh 'use base/proc.h' mount/m.c '\tsnprintf(p, n, "/proc/%d/stat", pid);\n'
+sees processes.sh 'use base/proc.h' tools/t.c '\td = opendir("/proc");\n'
 accepts processes.sh base/child.c '\tpid = fork();\n'
 accepts processes.sh kv/k.c '/* fork() */\n\tis_fork(x);\n'
 sees links.sh 'README.md:2: no file base/b.md' README.md '# x\n[a](base/a.c) [b](base/b.md)\n'

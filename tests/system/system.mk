@@ -13,6 +13,7 @@ $(BUILD)/tests/system/programs/histload: $(HISTLOAD_OBJ)
 
 $(BUILD)/tests/system/programs/pagerace: $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/system/programs/pagerace_*.c))
 $(BUILD)/tests/system/programs/differ: $(patsubst %.c,$(BUILD)/%.o,$(wildcard tests/system/programs/differ_*.c))
+$(BUILD)/tests/system/programs/bystander: private LIBS += -llmdb
 $(BUILD)/tests/system/programs/coherence: $(BUILD)/tests/system/programs/coherence_races.o
 $(BUILD)/tests/system/programs/spread_tables: $(BUILD)/tests/lib/kv_engine_tables.o
 

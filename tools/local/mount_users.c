@@ -1,18 +1,16 @@
 /* See mount_users.h. */
 #include "tools/local/mount_users.h"
 
-#include <ctype.h>
-#include <dirent.h>
 #include <limits.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/child.h"
 #include "base/mem.h"
+#include "base/proc.h"
 
 #define PATIENCE_MS 5000 /* /proc/PID/maps can wait for a page fault on a mount that hangs */
 
@@ -36,85 +34,47 @@ static bool link_is_below(const char *link, const char *top)
 static bool has_open(pid_t pid, const char *top)
 {
 	static const char *const links[] = {"cwd", "root", "exe"};
-	char path[64];
+	struct proc_list fds = proc_descriptors(pid);
+	char path[PROC_PATH_SIZE];
 	bool found = false;
-	struct dirent *e;
-	DIR *fds;
 
-	for (size_t i = 0; i < sizeof(links) / sizeof(links[0]) && !found; i++) {
-		snprintf(path, sizeof(path), "/proc/%d/%s", (int)pid, links[i]);
-		found = link_is_below(path, top);
-	}
-	snprintf(path, sizeof(path), "/proc/%d/fd", (int)pid);
-	fds = found ? NULL : opendir(path);
-	while (fds && !found && (e = readdir(fds)) != NULL) {
-		snprintf(path, sizeof(path), "/proc/%d/fd/%.16s", (int)pid, e->d_name);
-		found = link_is_below(path, top);
-	}
-	if (fds)
-		closedir(fds);
+	for (size_t i = 0; i < sizeof(links) / sizeof(links[0]) && !found; i++)
+		found = link_is_below(proc_path(path, pid, links[i]), top);
+	while (!found && proc_list_next(&fds))
+		found = link_is_below(proc_fd_path(path, pid, fds.number), top);
+	proc_list_release(&fds);
 	return found;
 }
 
 static bool has_mapped(pid_t pid, const char *top)
 {
-	char path[64], *line = NULL;
+	struct buf maps = BUF_INIT;
+	char *rest = proc_read(pid, "maps", &maps) == PROC_SEEN ? (char *)maps.data : NULL;
 	bool found = false;
-	size_t size = 0;
-	FILE *f;
 
-	snprintf(path, sizeof(path), "/proc/%d/maps", (int)pid);
-	f = fopen(path, "re");
-	while (f && !found && getline(&line, &size, f) > 0) {
-		const char *file = strchr(line, '/');
+	while (rest && !found) {
+		const char *file = strchr(strsep(&rest, "\n"), '/');
 
-		line[strcspn(line, "\n")] = '\0';
 		found = file && is_below(file, top);
 	}
-	free(line);
-	if (f)
-		fclose(f);
+	buf_release(&maps);
 	return found;
-}
-
-/* Field 4 of /proc/PID/stat, behind a name that may hold anything. */
-static pid_t parent_of(pid_t pid)
-{
-	char path[64], text[512], *p;
-	int parent = 0;
-	size_t n;
-	FILE *f;
-
-	snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
-	f = fopen(path, "re");
-	if (!f)
-		return 0;
-	n = fread(text, 1, sizeof(text) - 1, f);
-	fclose(f);
-	text[n] = '\0';
-	p = strrchr(text, ')');
-	return p && sscanf(p + 1, " %*c %d", &parent) == 1 ? parent : 0;
 }
 
 static bool is_above(pid_t pid, pid_t self)
 {
-	while (self > 1 && self != pid)
-		self = parent_of(self);
+	for (struct proc_stat p; self > 1 && self != pid; self = p.parent)
+		(void)proc_stat(self, &p);
 	return self == pid;
 }
 
 static void tell(int fd, pid_t pid, pid_t self)
 {
 	struct mount_user u = {.pid = pid, .above = is_above(pid, self)};
-	char path[64];
-	FILE *f;
+	struct proc_status status;
 
-	snprintf(path, sizeof(path), "/proc/%d/comm", (int)pid);
-	f = fopen(path, "re");
-	if (f && fgets(u.name, sizeof(u.name), f))
-		u.name[strcspn(u.name, "\n")] = '\0';
-	if (f)
-		fclose(f);
+	(void)proc_status(pid, &status, NULL);
+	snprintf(u.name, sizeof(u.name), "%s", status.name);
 	if (write(fd, &u, sizeof(u)) != sizeof(u))
 		_exit(1); /* whoever asked has gone */
 }
@@ -125,12 +85,10 @@ static _Noreturn void search(const char *top, const pid_t *without, unsigned cou
 {
 	pid_t *rest = NULL;
 	size_t rests = 0;
-	struct dirent *e;
-	DIR *all = opendir("/proc");
 
-	while (all && (e = readdir(all)) != NULL) {
-		pid_t pid = isdigit((unsigned char)e->d_name[0]) ? atoi(e->d_name) : 0;
-		bool skip = pid <= 0 || pid == self || pid == getpid();
+	for (struct proc_list all = proc_processes(); proc_list_next(&all);) {
+		pid_t pid = all.number;
+		bool skip = pid == self || pid == getpid();
 
 		for (unsigned i = 0; i < count && !skip; i++)
 			skip = without[i] == pid || (without[i] && without[i] == getsid(pid));

@@ -19,6 +19,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/mono_clock.h"
+#include "base/proc.h"
 #include "tools/cli/caller.h"
 #include "tools/local/process.h"
 
@@ -67,42 +68,19 @@ bool process_interrupted(void)
 
 /* ---- pid files ---- */
 
-/* Of /proc/PID/stat: the ")" behind the name, which the state follows. NULL: no process. */
-static const char *read_stat(pid_t pid, char text[1024])
-{
-	char path[64], *p;
-	FILE *f;
-	size_t n;
-
-	snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
-	f = fopen(path, "re");
-	if (!f)
-		return NULL;
-	n = fread(text, 1, 1023, f);
-	fclose(f);
-	text[n] = '\0';
-	p = strrchr(text, ')'); /* the name may hold anything */
-	return !p || p[1] == '\0' || p[2] == 'Z' ? NULL : p;
-}
-
 bool process_frozen(pid_t pid)
 {
-	char text[1024];
-	const char *p = read_stat(pid, text);
+	struct proc_stat p;
 
-	return p && p[2] == 'T';
+	return proc_stat(pid, &p) == PROC_SEEN && p.state == 'T';
 }
 
-/* Field 22: tells a process from a later one with the same pid. 0: no process. */
+/* Tells a process from a later one with the same pid. 0: no process. */
 static unsigned long long start_time(pid_t pid)
 {
-	char text[1024];
-	const char *p = read_stat(pid, text);
-	unsigned long long t = 0;
+	struct proc_stat p;
 
-	for (int field = 2; p && field < 22; field++)
-		p = strchr(p + 1, ' ');
-	return p && sscanf(p, "%llu", &t) == 1 ? t : 0;
+	return proc_stat(pid, &p) == PROC_SEEN && p.state != 'Z' ? p.start_ticks : 0;
 }
 
 /* A new file: an old one may be another user's. It stays open and locked for the process's life. */
@@ -165,11 +143,10 @@ static pid_t holder_of_stand_in(const char *pid_path)
 static bool runs_hidden(pid_t pid, int pid_file)
 {
 	struct flock lock = {.l_type = F_RDLCK};
-	char path[64];
+	char path[PROC_PATH_SIZE];
 
-	snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
-	return access(path, R_OK) != 0 && fcntl(pid_file, F_GETLK, &lock) == 0 &&
-	       lock.l_type == F_WRLCK && lock.l_pid == pid;
+	return access(proc_path(path, pid, "stat"), R_OK) != 0 &&
+	       fcntl(pid_file, F_GETLK, &lock) == 0 && lock.l_type == F_WRLCK && lock.l_pid == pid;
 }
 
 pid_t process_running(const char *pid_path)

@@ -1,16 +1,13 @@
 #include "tools/txn/descendants.h"
 
-#include <dirent.h>
 #include <fcntl.h>
-#include <limits.h>
-#include <stdlib.h>
-#include <string.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "base/proc.h"
 #include "base/u64.h"
 #include "tools/cli/cli.h"
 #include "tools/txn/signals.h"
@@ -18,12 +15,6 @@
 #define NAMED_MAX    5u
 #define DEPTH_MAX    256u /* of ancestors: ids that are used again during a walk could form a cycle */
 #define PAUSE_NS_MAX (100 * NS_PER_MS)
-#define NAME_SIZE    16
-
-struct process {
-	long parent;
-	char name[NAME_SIZE];
-};
 
 struct census {
 	uint64_t ids;	/* of all descendants, added up */
@@ -31,33 +22,10 @@ struct census {
 	struct msg names;
 };
 
-/* PID (NAME) STATE PARENT ...; the name may hold any byte. False: it is gone. */
-static bool process_read(long pid, struct process *p)
-{
-	char path[32], text[256] = "";
-	const char *name, *end;
-	ssize_t n = -1;
-	int fd;
-
-	snprintf(path, sizeof(path), "/proc/%ld/stat", pid);
-	fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd >= 0) {
-		n = read(fd, text, sizeof(text) - 1);
-		close(fd);
-	}
-	name = strchr(text, '(');
-	end = strrchr(text, ')');
-	if (n <= 0 || !name || !end || end < name || strlen(end) < strlen(") S 1"))
-		return false;
-	p->parent = strtol(end + strlen(") S "), NULL, 10);
-	snprintf(p->name, sizeof(p->name), "%.*s", (int)(end - name - 1), name + 1);
-	return true;
-}
-
-static bool descends_from(long self, struct process p)
+static bool descends_from(pid_t self, struct proc_stat p)
 {
 	for (unsigned depth = 0; depth < DEPTH_MAX && p.parent != self; depth++)
-		if (!process_read(p.parent, &p))
+		if (proc_stat(p.parent, &p) != PROC_SEEN)
 			return false;
 	return p.parent == self;
 }
@@ -76,48 +44,34 @@ static bool leads_into_view(const struct mount_table *t, int dir, const char *li
 	return true;
 }
 
-static bool uses_view(const struct mount_table *t, long pid)
+static bool uses_view(const struct mount_table *t, pid_t pid)
 {
-	const struct dirent *e;
-	char path[32];
-	bool uses;
-	DIR *d;
+	char path[PROC_PATH_SIZE];
+	bool uses = leads_into_view(t, AT_FDCWD, proc_path(path, pid, "cwd")) ||
+		    leads_into_view(t, AT_FDCWD, proc_path(path, pid, "exe"));
+	struct proc_list fds = proc_descriptors(pid);
 
-	snprintf(path, sizeof(path), "/proc/%ld/cwd", pid);
-	uses = leads_into_view(t, AT_FDCWD, path);
-	snprintf(path, sizeof(path), "/proc/%ld/exe", pid);
-	uses = uses || leads_into_view(t, AT_FDCWD, path);
-	snprintf(path, sizeof(path), "/proc/%ld/fd", pid);
-	d = opendir(path);
-	while (d && !uses && (e = readdir(d)) != NULL)
-		uses = leads_into_view(t, dirfd(d), e->d_name);
-	if (d)
-		closedir(d);
+	while (!uses && proc_list_next(&fds))
+		uses = leads_into_view(t, fds.dir, fds.name);
+	proc_list_release(&fds);
 	return uses;
 }
 
 static void take_census(const struct mount_table *t, struct census *c)
 {
-	char link[24] = ""; /* getpid() is wrong where /proc belongs to an outer pid namespace */
-	long self = readlink("/proc/self", link, sizeof(link) - 1) > 0 ? strtol(link, NULL, 10) : -1;
-	DIR *d = opendir("/proc");
-	const struct dirent *e;
-	struct process p;
-	uint64_t pid;
+	pid_t self = proc_self();
+	struct proc_stat p;
 
 	*c = (struct census){0};
-	while (d && (e = readdir(d)) != NULL) {
-		if (!cli_parse_u64(e->d_name, 1, INT_MAX, &pid) || !process_read((long)pid, &p) ||
-		    !descends_from(self, p))
+	for (struct proc_list l = proc_processes(); proc_list_next(&l);) {
+		if (proc_stat(l.number, &p) != PROC_SEEN || !descends_from(self, p))
 			continue;
-		c->ids += pid;
-		if (uses_view(t, (long)pid) && c->users++ < NAMED_MAX)
-			msg_add(&c->names, "%s%s (%d)", c->users > 1 ? ", " : "", p.name, (int)pid);
+		c->ids += (uint64_t)l.number;
+		if (uses_view(t, l.number) && c->users++ < NAMED_MAX)
+			msg_add(&c->names, "%s%s (%d)", c->users > 1 ? ", " : "", p.name, l.number);
 	}
 	if (c->users > NAMED_MAX)
 		msg_add(&c->names, " and %u more", c->users - NAMED_MAX);
-	if (d)
-		closedir(d);
 }
 
 static bool has_children(void)

@@ -228,6 +228,48 @@ test_no_call_sees_the_old_parent() {
 	done
 }
 # The walk passes through an outer mount, which stands still as a thread on a busy machine does.
+keep_busy() { # keep_busy PERL: repeats it in $HERE, until the case ends
+	perl -e 'chdir shift or die; $step = shift; eval $step for 1 .. 1e9' "$HERE" "$1" 3>&- &
+	BUSY=$!
+	trap 'kill "$BUSY"; wait "$BUSY" || true' EXIT
+}
+reads_under_new_paths() {
+	local n
+	mkdir -p "$THERE"/{inbox,other,archive,tmp,elsewhere/1}
+	for n in {1..10}; do
+		mkdir "$THERE"/{inbox,other}/"$n"
+		echo "$n" | tee "$THERE"/{inbox,other}/"$n/file" >/dev/null
+		says "$HERE/inbox/$n/file" "$n"
+		says "$HERE/other/$n/file" "$n"
+	done
+	cd "$HERE/elsewhere/1" || return # an equal name is in use
+	keep_busy "$STEP"
+	for n in {1..10}; do
+		mv "$THERE/inbox/$n" "$THERE/archive/"
+		mv "$THERE/other/$n" "$THERE/archive/$n/inner"
+		says "$HERE/archive/$n/inner/file" "$n"
+	done
+}
+test_the_new_path_works_beside_busy_programs() {
+	for STEP in 'open F, ">tmp/m"; rename "tmp/m", "m"' 'open F, ">inbox/m$_"' \
+		'open F, ">inbox/m"; rename "inbox/m", "archive/m"'; do
+		in_each_mode reads_under_new_paths
+	done
+}
+test_a_failed_move_detaches_nothing() {
+	begin rw
+	mkdir -p "$THERE"/{inbox/job/inner,archive,tmp}
+	nest "$HERE/inbox/job/inner"
+	keep_busy 'open F, ">tmp/m"; rename "tmp/m", "m"'
+	for n in {1..10}; do
+		mv "$THERE/inbox/job" "$THERE/archive/"
+		until_true 20 stat "$HERE/archive/job/inner"
+		mv "$THERE/archive/job" "$THERE/inbox/"
+		until_true 20 stat "$HERE/inbox/job/inner"
+	done
+	is_nested "$HERE/inbox/job/inner"
+}
+
 test_a_slow_walk_is_awaited() {
 	local outer
 	begin nolease

@@ -1,63 +1,10 @@
 #!/bin/bash
-# A program that has lost a lock changes nothing, in any file. Each case has a mount of its own, $M,
-# and works in $D; $S is the same directory on a healthy mount.
+# A program that has lost a lock changes nothing, in any file.
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
-# shellcheck source=tests/system/lib/player_lib.sh
-. "$(dirname "$0")/../lib/player_lib.sh"
-M=$MNT2
-LOG=$T/data/losing.log
-WRAP=()
+# shellcheck source=tests/system/lib/losing_lib.sh
+. "$(dirname "$0")/../lib/losing_lib.sh"
 LEVEL5=${LEVEL5:-$RELEASES_DIR/716af911/paxfs}
-
-begin() { # begin [OPTIONS [PROGRAM]]
-	drop_mount
-	PAXFS_ENDPOINTS=$(store_endpoints)
-	S=$(mktemp -d "$MNT/XXXXXX")
-	D=$M/${S##*/}
-	export PAXFS_ENDPOINTS D
-	"${WRAP[@]}" "${2:-$PAXFS}" mount -f "$PAXFS_ENDPOINTS" "$M" -o "${1:-rw}" >"$LOG" 2>&1 3>&- &
-	ANCHOR=$!
-	until_true 20 mountpoint -q "$M"
-}
-drop_mount() {
-	mkdir -p "$M"
-	umount -cf "$M" 2>/dev/null || true
-	unmount_quietly "$M"
-}
-
-newest_session() { "$PAXFS" clients -o json | jq --arg m ":$M" '[.[] | select(.name | endswith($m)).id] | max'; }
-evict() { "$PAXFS" clients --evict "$(newest_session)"; }
-logged() { grep -c "$1" "$LOG" || true; }
-logged_more() { [ "$(logged "$1")" -gt "$2" ]; }
-crash() {
-	local before
-	before=$(logged 'after a crash')
-	kill -KILL "$(server_of "$ANCHOR")"
-	until_true 30 logged_more 'after a crash' "$before"
-}
-lose() { # the mount knows of it afterwards
-	local before
-	before=$(logged 'closed session')
-	sync "$D"
-	evict
-	flock "$D/probe" true || true
-	until_true 30 logged_more 'closed session' "$before"
-}
-lost_are() { [ "$("$PAXFS" locks -o json | jq -r '.[] | select(.lost) | "\(.pid) \(.process)"')" = "$1" ]; }
-
-# Instead of the player: a program that reads lines, and answers each one.
-talk_to() {
-	mkfifo "$T/in" "$T/out"
-	"$@" <"$T/in" >"$T/out" &
-	PLAYER=$!
-	exec 5>"$T/in" 6<"$T/out"
-	rm "$T/in" "$T/out"
-}
-# shellcheck disable=SC2016
-OBEY='while read -r line; do if eval "$line" >&2; then echo ok; else echo failed; fi; done'
-# shellcheck disable=SC2016
-shell_with_lock() { talk_to "$@" bash -c "$OBEY" && hear ok 'exec 9>$D/lock; flock 9'; }
 
 test_start() { store_up 3 2; }
 
@@ -164,6 +111,18 @@ test_a_daemon_inherits_the_fence() {
 	hear failed "exec 8<$D/lock; mkdir $D/late"
 }
 become_daemon() { hear ok daemon a && wait "$PLAYER"; }
+test_a_daemon_from_after_the_search_is_an_heir() {
+	begin
+	player_start
+	hear ok open l "$D/lock"
+	hear ok flock l x
+	lose
+	until_true 20 lost_are "$PLAYER fdplay"
+	become_daemon
+	hear EIO open n "$D/new"
+	hear ok close l
+	until_true 20 player_creates
+}
 test_a_mapping_hides_no_heir() {
 	begin
 	printf old >"$S/lock"
@@ -333,6 +292,40 @@ test_refused_bytes_do_not_land_with_others() {
 	} 5>&7 6<&8
 	until_true 20 hear ok map a X
 	[ "$(cat "$S/f")" = Xld ]
+}
+test_writers_of_dropped_pages_get_eio_until_they_close() {
+	for mode in strict close fsync; do
+		begin cache=$mode
+		printf old >"$S/f"
+		player_start
+		hear ok open l "$D/lock"
+		hear ok flock l x
+		hear ok open a "$D/f"
+		exec 7>&5 8<&6
+		player_start
+		hear ok open a "$D/f"
+		lose
+		hear ok lock a w # nothing is mapped yet
+		hear ok lock a u
+		hear ok poke a bad 5>&7 6<&8
+		hear EIO map a new
+		hear ok close l 5>&7 6<&8
+		until_true 20 lost_are ''
+		"$PAXFS" mount --upgrade "$M"
+		for _ in 1 2; do
+			hear EIO lock a r
+			hear EIO write a 0 new
+		done
+		[ $mode = strict ] || hear EIO fsync a
+		ask close a
+		[ "$(cat "$S/f")" = old ]
+		hear ok open a "$D/f"
+		hear ok lock a w
+		hear ok map a new
+		hear ok close a
+		[ "$(cat "$S/f")" = new ]
+		exec 7>&- 8<&-
+	done
 }
 # It can fail only on kernels that lock /proc/PID/stat while exec closes files.
 test_an_exec_does_not_block_the_verdict() {

@@ -11,6 +11,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/proc.h"
 #include "base/u64.h"
 #include "base/version.h"
 #include "mount/handover/anchor_parent.h"
@@ -87,11 +88,11 @@ static struct found find_anchor(const struct mount_row *row)
 }
 
 /* mount_daemon_run() has made the command line. NULL: the process is no server. */
-static char *options_of_server(const char *pid)
+static char *options_of_server(pid_t pid)
 {
-	char *path = mem_must_printf("/proc/%s/cmdline", pid), *word = NULL, *options = NULL;
+	char path[PROC_PATH_SIZE], *word = NULL, *options = NULL;
 	bool is_server = false, follows = false;
-	FILE *f = fopen(path, "re");
+	FILE *f = fopen(proc_path(path, pid, "cmdline"), "re");
 	size_t size = 0;
 
 	while (f && !options && getdelim(&word, &size, '\0', f) > 0) {
@@ -102,21 +103,19 @@ static char *options_of_server(const char *pid)
 	if (f)
 		(void)fclose(f);
 	free(word);
-	mem_free(path);
 	return options;
 }
 
 char *mount_upgrade_options(const struct mount_row *row)
 {
 	struct found anchor = find_anchor(row);
-	char path[64], child[16], *options = NULL;
+	char path[PROC_PATH_SIZE], child[16], *options = NULL;
 	FILE *f;
 
 	anchor_close(&anchor.socket);
-	snprintf(path, sizeof(path), "/proc/%d/task/%d/children", (int)anchor.pid, (int)anchor.pid);
-	f = fopen(path, "re");
+	f = fopen(proc_path(path, anchor.pid, "children"), "re");
 	while (f && !options && fscanf(f, "%15s", child) == 1)
-		options = options_of_server(child);
+		options = options_of_server((pid_t)strtol(child, NULL, 10));
 	if (f)
 		(void)fclose(f);
 	return options;

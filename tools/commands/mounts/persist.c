@@ -19,6 +19,7 @@
 #include "base/address_list.h"
 #include "base/child.h"
 #include "base/mem.h"
+#include "base/proc.h"
 #include "mount/mount.h"
 #include "tools/cli/cli.h"
 #include "tools/commands/deploy/service.h"
@@ -296,10 +297,12 @@ static bool is_same_file(const char *a, const char *b)
 /* systemd must know this process by its id, and paxfs-flush.service must reach its socket. */
 static bool in_login_of_root(void)
 {
+	char path[PROC_PATH_SIZE];
+
 	return geteuid() == 0 && cgroup_has("/user.slice/") && cgroup_has(".scope\n") &&
-	       is_same_file("/proc/1/exe", "/lib/systemd/systemd") &&
-	       is_same_file("/proc/1/ns/pid", "/proc/self/ns/pid") &&
-	       is_same_file("/proc/1/ns/net", "/proc/self/ns/net");
+	       is_same_file(proc_path(path, 1, "exe"), "/lib/systemd/systemd") &&
+	       is_same_file(proc_path(path, 1, "ns/pid"), "/proc/self/ns/pid") &&
+	       is_same_file(proc_path(path, 1, "ns/net"), "/proc/self/ns/net");
 }
 
 void persist_guard_queue(void)

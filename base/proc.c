@@ -132,8 +132,9 @@ bool proc_parse_call(const char *text, struct proc_call *out)
 	if (call.running || take_numbers(&text, DECIMAL, &number, 1) != 1)
 		return call.running;
 	call.number = (long)number;
-	if ((call.number >= 0 && take_numbers(&text, HEX, call.args, PROC_CALL_ARGS) != PROC_CALL_ARGS) ||
-	    take_numbers(&text, HEX, &call.stack, 1) != 1)
+	if (call.number >= 0 && take_numbers(&text, HEX, call.args, PROC_CALL_ARGS) != PROC_CALL_ARGS)
+		return false;
+	if (take_numbers(&text, HEX, &call.stack, 1) != 1)
 		return false;
 	*out = call;
 	return true;

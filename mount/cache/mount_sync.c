@@ -131,7 +131,8 @@ static bool caller_has_file(const struct sync *s, int fd)
 	char path[PROC_PATH_SIZE];
 	struct statx sx;
 
-	return statx(AT_FDCWD, proc_fd_path(path, s->caller, fd), AT_STATX_DONT_SYNC, STATX_INO, &sx) == 0 &&
+	(void)proc_fd_path(path, s->caller, fd);
+	return statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_INO, &sx) == 0 &&
 	       sx.stx_ino == s->shown && mount__is_at(s->job.mount, AT_FDCWD, path) &&
 	       statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, STATX_MODE, &sx) == 0 &&
 	       sx.stx_mode & (S_IRUSR | S_IWUSR);

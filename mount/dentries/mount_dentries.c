@@ -100,7 +100,8 @@ void mount__dentry_answer(struct mount *mt, struct mount_name at, int err, const
 	if (mount__view() || (err && err != ERR_NOT_FOUND && err != ERR_STALE))
 		return;
 	if (strcmp(at.name, ".") == 0 || strcmp(at.name, "..") == 0) {
-		if (is_dir && !mount__dentry_find(mt, a->ino)) /* the kernel connects the directory of a handle */
+		/* the kernel connects the directory of a handle */
+		if (is_dir && !mount__dentry_find(mt, a->ino))
 			mount__dentry_get(mt, a->ino)->parent = a->parent;
 		return;
 	}

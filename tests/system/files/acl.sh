@@ -242,22 +242,24 @@ tree() {
 	chown 1001:2002 "$1/a/b/two"
 }
 test_copies_are_the_same() {
-	tree "$T/ref/tree"
+	local ref=$T/ref
+	setfattr -n user.probe "$ref" || ref=$(mktemp -d -p "$T") # tmpfs has these from Linux 6.6 on
+	tree "$ref/tree"
 	tree "$MNT/tree"
-	same "$T/ref/tree" "$MNT/tree"
-	cp -a "$T/ref/tree" "$MNT/cp"
-	same "$T/ref/tree" "$MNT/cp"
-	rsync -aHAX "$T/ref/tree/" "$MNT/rsync/"
-	same "$T/ref/tree" "$MNT2/rsync"
-	[ -z "$(rsync -aHAXin "$T/ref/tree/" "$MNT/rsync/")" ]
+	same "$ref/tree" "$MNT/tree"
+	cp -a "$ref/tree" "$MNT/cp"
+	same "$ref/tree" "$MNT/cp"
+	rsync -aHAX "$ref/tree/" "$MNT/rsync/"
+	same "$ref/tree" "$MNT2/rsync"
+	[ -z "$(rsync -aHAXin "$ref/tree/" "$MNT/rsync/")" ]
 	tar --acls --xattrs --xattrs-include='*' -C "$MNT" -cf "$T/tree.tar" tree
-	mkdir "$MNT/tar" "$T/ref/tar"
+	mkdir "$MNT/tar" "$ref/tar"
 	tar --acls --xattrs --xattrs-include='*' -C "$MNT/tar" -xf "$T/tree.tar"
-	tar --acls --xattrs --xattrs-include='*' -C "$T/ref/tar" -xf "$T/tree.tar"
-	same "$T/ref/tree" "$MNT/tar/tree"
-	same "$T/ref/tree" "$T/ref/tar/tree"
-	cp -a "$MNT/tree" "$T/ref/back"
-	same "$T/ref/tree" "$T/ref/back"
+	tar --acls --xattrs --xattrs-include='*' -C "$ref/tar" -xf "$T/tree.tar"
+	same "$ref/tree" "$MNT/tar/tree"
+	same "$ref/tree" "$ref/tar/tree"
+	cp -a "$MNT/tree" "$ref/back"
+	same "$ref/tree" "$ref/back"
 }
 
 # The mount runs in a container, so its requests name no process. With the host's /proc, numbers would mislead it.

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Programs beside one that has lost a lock: they go on, or they get errors, but they lose nothing. And no call
 # searches /proc without need.
+# shellcheck disable=SC2016,SC2119 # for inner shells; shell_with_lock needs no wrapper
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
 # shellcheck source=tests/system/lib/losing_lib.sh
@@ -47,10 +48,8 @@ test_sqlite_beside_a_later_reader() {
 		start_sqlite
 		insert 0
 		aside hear ok "coproc sqlite3 $D/db 2>&1"
-		# shellcheck disable=SC2016
 		aside hear ok 'echo "SELECT count(*) FROM t;" >&${COPROC[1]}; read -r n <&${COPROC[0]}; [ "$n" = 1 ]'
 		for n in {1..20}; do insert "$n"; done
-		# shellcheck disable=SC2016
 		aside hear ok 'echo .quit >&${COPROC[1]}; wait'
 		player_end
 		[ "$(rows)" = 'ok 21' ]

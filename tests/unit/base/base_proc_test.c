@@ -9,7 +9,7 @@
 #include "tests/lib/check.h"
 
 #define BEHIND_NAME " S 7 1 1 0 -1 4194560 9 0 0 0 14 15 0 0 -2 -20 1 0 22 4096 1"
-#define STATUS_HEAD "Name:\ta\\nTgid: 9\nUmask:\t0022\nState:\tD (disk sleep)\nTgid:\t5\nPid:\t6\nPPid:\t4\n"
+#define STATUS_HEAD "Name:\ta\\nTgid: 9\nState:\tD (disk sleep)\nTgid:\t5\nPid:\t6\nPPid:\t4\n"
 #define STATUS_IDS  "Uid:\t1\t2\t3\t4294967294\nGid:\t5\t6\t7\t8\n"
 #define STATUS_TAIL "SigPnd:\t0000000000000100\nShdPnd:\t8000000000000002\nCapEff:\t000001ffffffffff\n"
 

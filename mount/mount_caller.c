@@ -16,11 +16,9 @@
 #include "mount/mount_rights.h"
 
 /* Requests count threads as the mount's pid namespace does, and have 0 for those outside. */
-pid_t mount__caller_pid(fuse_req_t req)
+pid_t mount__caller_thread(const struct mount_request *r)
 {
-	const struct mount *mt = fuse_req_userdata(req);
-
-	return mt->own_proc ? fuse_req_ctx(req)->pid : 0;
+	return r->mount->own_proc ? (pid_t)((const struct fuse_in_header *)r->buf.mem)->pid : 0;
 }
 
 /* Direct writes say so, by the capabilities of the caller. libfuse does not hand that on: it is in the
@@ -64,9 +62,7 @@ static bool kernel_found_member(uint32_t gid)
 
 static bool read_status(const struct mount_request *r, struct proc_status *s, struct buf *groups)
 {
-	const struct fuse_in_header *h = r->buf.mem;
-
-	return proc_status(r->mount->own_proc ? (pid_t)h->pid : 0, s, groups) == PROC_SEEN;
+	return proc_status(mount__caller_thread(r), s, groups) == PROC_SEEN;
 }
 
 /* overlayfs and nfsd act with credentials that /proc does not show. Their ids differ from those of
@@ -113,7 +109,7 @@ static bool in_group(void *ctx, uint32_t gid)
 		return true;
 	if (c->writer.groups_unknown)
 		return kernel_found_member(gid);
-	found = proc_status(mount__caller_pid(c->req), &s, &groups) == PROC_SEEN && lists(&groups, gid);
+	found = read_status(mount__request(), &s, &groups) && lists(&groups, gid);
 	buf_release(&groups);
 	return found;
 }
@@ -162,8 +158,8 @@ const struct fs_writer *mount__writer(struct mount_caller *c, fuse_req_t req,
 		return NULL;
 	c->req = req;
 	c->writer = (struct fs_writer){.in_group = in_group, .ctx = c, .uid = who->uid, .gid = who->gid};
-	c->writer.groups_unknown = mount__caller_pid(req) == 0 || mt->cfg->options->idmap;
-	mount__rights_of_owner(&c->writer, req);
+	c->writer.groups_unknown = mount__caller_pid() == 0 || mt->cfg->options->idmap;
+	mount__rights_of_owner(&c->writer);
 	return &c->writer;
 }
 

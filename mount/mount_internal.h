@@ -49,7 +49,8 @@ struct mount_root { /* mount_root.c */
 	bool old; /* the kernel was told that instead of an answer, and has had none since */
 };
 
-#define MOUNT_TOLD 65536u
+#define MOUNT_SYNC_FDS 256u
+#define MOUNT_TOLD     65536u
 struct mount_told { /* mount_attrs.c: from the last answer about an inode */
 	uint64_t hash;	 /* of the attributes */
 	uint64_t serial; /* of mount_answers, when the stage began; 0: earlier answers are taken */
@@ -159,6 +160,7 @@ struct mount {
 		uint64_t changes;	/* of files, by this mount; see mount__pages_answer */
 		uint32_t writes_waiting; /* for a refresh */
 		bool no_handles;	/* this process may not open files by number */
+		int sync_fds[MOUNT_SYNC_FDS]; /* mount_sync.c: guesses, by inode and caller */
 	} pages;
 	struct { /* mount_late.c */
 		uint64_t serial;   /* of the last request */
@@ -517,7 +519,13 @@ void mount__forget_free(struct mount_forget *f); /* after mount__inval_free; tak
 void mount__inodes_describe(const struct mount *mt, char *out, size_t size);
 
 /* ---- mount_caller.c ---- */
-pid_t mount__caller_pid(fuse_req_t req); /* its thread in /proc; 0: it has none there */
+pid_t mount__caller_thread(const struct mount_request *r); /* in /proc; 0: it has none there */
+
+static inline pid_t mount__caller_pid(void) /* from an operation */
+{
+	return mount__caller_thread(mount__request());
+}
+
 enum mount_powers {
 	POWERS_HIDDEN,	  /* /proc shows neither groups nor capabilities of the call */
 	POWERS_ELSEWHERE, /* in another user namespace, capabilities count only for some inodes */

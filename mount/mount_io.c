@@ -126,7 +126,7 @@ void mount__read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 	if (mount__snapshot()) {
 		err = fs_read_noatime(f, (uint64_t)offset, size, &r.data);
 	} else if (cached) {
-		err = mt->features.direct_mmap ? 0 : mount__pages_write_back(p, mount__caller_pid(req));
+		err = mt->features.direct_mmap ? 0 : mount__pages_write_back(p, mount__caller_pid());
 		if (!err)
 			err = read_cached(f, (uint64_t)offset, size, atime, &r.data);
 	} else if (direct) {
@@ -246,7 +246,7 @@ static int write_buffered(fuse_req_t req, struct write *w)
 		TAILQ_REMOVE(&p->unseen, &w->done, link);
 	}
 	if (!err && range.to > p->inode->size_min) /* the kernel raises its size after the answer */
-		mount__threads_wait(p, mount__caller_pid(req));
+		mount__threads_wait(p, mount__caller_pid());
 	p->fills.at_answer = p->fills.count;
 	p->buffered++;
 	fiber_cond_broadcast(&p->progress);
@@ -263,7 +263,7 @@ void mount__write(fuse_req_t req, fuse_ino_t ino, const char *bytes, size_t size
 			  .offset = (uint64_t)offset,
 			  .data = slice_of(bytes, size),
 			  .fh = fi->fh,
-			  .thread = mount__caller_pid(req),
+			  .thread = mount__caller_pid(),
 			  .has_o_direct = fi->flags & O_DIRECT,
 			  .how = {.append = fi->flags & O_APPEND,
 				  .through = fi->flags & (O_SYNC | O_DSYNC | O_DIRECT),

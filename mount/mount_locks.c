@@ -182,7 +182,7 @@ static void lock_interrupted(fuse_req_t req, void *wait)
  * False: that is no fcntl, or is not to be known (another user's process). */
 static bool read_fcntl(fuse_req_t req, struct proc_call *call)
 {
-	return mount__thread_call(mount_of(req), mount__caller_pid(req), MOUNT_SLEEP_NS, call) == 0 &&
+	return mount__thread_call(mount_of(req), mount__caller_pid(), MOUNT_SLEEP_NS, call) == 0 &&
 	       call->number == SYS_fcntl;
 }
 
@@ -203,7 +203,7 @@ static bool lost_descriptor(fuse_req_t req, const struct fuse_file_info *fi)
 
 	if (find_user(mount_of(req), fi->fh, fi->lock_owner) || !read_fcntl(req, &call))
 		return false;
-	return lstat(proc_fd_path(path, mount__caller_pid(req), (int)call.args[0]), &st) != 0 &&
+	return lstat(proc_fd_path(path, mount__caller_pid(), (int)call.args[0]), &st) != 0 &&
 	       errno == ENOENT;
 }
 
@@ -240,7 +240,7 @@ static void set_lock(fuse_req_t req, const struct fuse_file_info *fi, const stru
 	if (want->mode != FS_LOCK_NONE)
 		err = mount__fence_may_lock(mt, fi->fh);
 	if (live && !err && held == FS_LOCK_EXCLUSIVE && want->mode != FS_LOCK_EXCLUSIVE)
-		err = mount__pages_write_back(mount__pages_of(mt, ino), mount__caller_pid(req));
+		err = mount__pages_write_back(mount__pages_of(mt, ino), mount__caller_pid());
 	if (sleep)
 		fuse_req_interrupt_func(req, lock_interrupted, &w);
 	mount__request()->lock_wait = sleep ? &w : NULL;

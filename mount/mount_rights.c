@@ -58,9 +58,9 @@ static bool acts_as_owner(void *ctx, uint32_t owner)
 	return capabilities & (1u << CAP_FOWNER | 1u << CAP_CHOWN);
 }
 
-void mount__rights_of_owner(struct fs_writer *w, fuse_req_t req)
+void mount__rights_of_owner(struct fs_writer *w)
 {
-	if (w->uid != 0 && w->uid != FS_NO_ID && mount__caller_pid(req) && !mount__view())
+	if (w->uid != 0 && w->uid != FS_NO_ID && mount__caller_pid() && !mount__view())
 		w->acts_as_owner = acts_as_owner;
 }
 
@@ -116,7 +116,7 @@ struct fs_caller *mount__rights_init(struct mount_rights *r, fuse_req_t req)
 	const struct mount *mt = fuse_req_userdata(req);
 	const struct fuse_ctx *who = fuse_req_ctx(req);
 
-	*r = (struct mount_rights){.req = req};
+	*r = (struct mount_rights){0};
 	r->caller = (struct fs_caller){.uid = who->uid,
 				       .gid = who->gid,
 				       .writer = mount__writer(&r->writer, req, NULL),

@@ -7,7 +7,6 @@
 
 struct mount_rights {
 	struct fs_caller caller;
-	fuse_req_t req;
 	struct mount_caller writer;
 	bool has_powers;
 	struct fs_powers powers;
@@ -18,7 +17,7 @@ struct mount_rights {
 struct fs_caller *mount__rights_init(struct mount_rights *r, fuse_req_t req);
 void mount__rights_release(struct mount_rights *r);
 /* Lets fs refuse a chmod or chown by a former owner, if /proc shows the caller. */
-void mount__rights_of_owner(struct fs_writer *w, fuse_req_t req);
+void mount__rights_of_owner(struct fs_writer *w);
 void mount__rights_show(const struct fs_attr *a); /* GETATTR answers with @a */
 /* Is this SETATTR of a mode the kernel's own, which removes set-id bits before a stranger's write? */
 bool mount__rights_kernel_drops_setid(uint32_t mode);

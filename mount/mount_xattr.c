@@ -37,7 +37,7 @@ static struct fs_writer writer_of(fuse_req_t req)
 	struct fs_writer w = {
 		.in_group = mount__caller_keeps_setgid, .ctx = req, .uid = fuse_req_ctx(req)->uid};
 
-	mount__rights_of_owner(&w, req);
+	mount__rights_of_owner(&w);
 	return w;
 }
 

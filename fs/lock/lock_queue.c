@@ -5,6 +5,7 @@
 #include "fs/lock/lock_internal.h"
 
 #define NEAR_WAITERS 2u /* the second one notices if the first is silent */
+#define RUNG_MAX     64u /* in a record, so that one transaction can delete their bells */
 
 /* ---- places in the record ---- */
 
@@ -48,11 +49,17 @@ uint8_t lock__place_in_queue(const struct lock_call *c, const struct lock_table 
 
 void lock__move_up(struct lock_table *t)
 {
-	for (uint32_t i = 0; i < t->waiters.count; i++) {
+	uint32_t rung = 0;
+
+	for (uint32_t i = 0; i < t->waiters.count; i++)
+		rung += t->waiters.v[i].notice == LOCK_RUNG;
+	for (uint32_t i = 0; i < t->waiters.count && rung < RUNG_MAX; i++) {
 		struct fs_lock *w = &t->waiters.v[i];
 
-		if (w->notice == LOCK_FAR && !is_far(t, w))
-			w->notice = has_twin(t, w) ? LOCK_NEAR : LOCK_RUNG;
+		if (w->notice != LOCK_FAR || is_far(t, w))
+			continue;
+		w->notice = has_twin(t, w) ? LOCK_NEAR : LOCK_RUNG;
+		rung += w->notice == LOCK_RUNG;
 	}
 }
 
@@ -113,13 +120,18 @@ void lock__wake_waiters(struct lock_node *n)
 	}
 }
 
+/* Without a watcher, a sleeper's copy of the record may be old. */
+static bool may_pass(const struct lock_call *c)
+{
+	return !c->pass && c->behind_ns != 0 && (c->n->watcher || way_of(c) != LOCK_SLEEPS);
+}
+
 /* The waiters ahead may wait for what this owner holds elsewhere, so it does not stay behind them
  * for ever. It then passes them, and all that come, until its wait is over. */
 bool lock__loses_patience(struct lock_call *c)
 {
 	(void)look_ahead(c);
-	if (c->pass || c->behind_ns == 0 ||
-	    env_mono_ns(c->fs->b.env) - c->behind_ns < FS_LOCK_PATIENCE_NS)
+	if (!may_pass(c) || env_mono_ns(c->fs->b.env) - c->behind_ns < FS_LOCK_PATIENCE_NS)
 		return false;
 	return c->pass = true;
 }
@@ -133,7 +145,7 @@ uint64_t lock__wait_end_ns(struct lock_call *c)
 		c->recall_end_ns = now + FS_LOCK_RECALL_NS;
 	if (c->recalls)
 		return c->recall_end_ns;
-	if (c->behind_ns && !c->pass)
+	if (may_pass(c))
 		return c->behind_ns + FS_LOCK_PATIENCE_NS;
 	return now + (way_of(c) == LOCK_SLEEPS ? FS_LOCK_PATIENCE_NS : FS_LOCK_WATCH_NS);
 }

@@ -293,7 +293,7 @@ static bool before_stat(fuse_req_t req, struct fs_attr *a)
 		return false;
 	if (a->mtime_ns == p->inode->mtime_ns)
 		return true;
-	mount__pages_stat(p, mount__caller_pid(req));
+	mount__pages_stat(p, mount__caller_pid());
 	(void)fs_stat(mount__fs_of(req), a->ino, a); /* an old size would count as a truncation */
 	return true;
 }
@@ -314,7 +314,7 @@ int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enu
 	e = mount__node_get(a->ino);
 	p = e->pages;
 	takes_page =
-		reads && p && p->reads_pages && !mount__thread_seeks(p, mount__caller_pid(req));
+		reads && p && p->reads_pages && !mount__thread_seeks(p, mount__caller_pid());
 	if (!p || p->readers == 0) {
 		may_take(e, a);
 	} else if (thread && thread == p->asker) {

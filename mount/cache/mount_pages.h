@@ -77,7 +77,6 @@ struct mount_pages {
 	uint32_t syncs; /* under way */
 	bool sync_left; /* a signal has ended the wait for one, which may still run */
 	int sync_err;	/* that the kernel would have reported at the next close */
-	int sync_fd;	/* the descriptor that its last caller had */
 
 	TAILQ_HEAD(, mount_answer) answers; /* whose callers may read the pages, or set the size */
 

@@ -267,6 +267,11 @@ bool mount__is_own_call(fuse_req_t req)
 	return tgkill(getpid(), fuse_req_ctx(req)->pid, 0) == 0;
 }
 
+static int *guess_for(const struct mount_pages *p, pid_t caller)
+{
+	return &p->mount->pages.sync_fds[(p->ino + (uint32_t)caller) % MOUNT_SYNC_FDS];
+}
+
 static struct sync *sync_start(const struct mount_pages *p, pid_t caller, int flags)
 {
 	struct sync *s = mem_must_alloc(sizeof(*s));
@@ -276,7 +281,7 @@ static struct sync *sync_start(const struct mount_pages *p, pid_t caller, int fl
 	s->ino = p->inode->ino;
 	s->shown = fs_ino_shown(p->ino);
 	s->caller = caller;
-	s->theirs = p->sync_fd;
+	s->theirs = *guess_for(p, caller);
 	s->flags = flags;
 	s->no_handles = mt->pages.no_handles;
 	busy_path(&mt->calls->busy, p->ino, NULL, below);
@@ -326,7 +331,7 @@ int mount__pages_write_back(struct mount_pages *p, pid_t caller)
 	p->syncs--;
 	p->sync_left |= !s->job.done;
 	if (s->job.done)
-		p->sync_fd = s->theirs;
+		*guess_for(p, caller) = s->theirs;
 	mount__sync_keep_error(p);
 	synced = s->job.done && s->opened && !s->errnum;
 	if (s->job.done && s->errnum)

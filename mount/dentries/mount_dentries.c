@@ -72,6 +72,12 @@ void mount__dentry_unname(struct mount *mt, struct mount_dentry *d)
 	d->parent = 0;
 }
 
+void mount__dentry_has_moved(struct mount_dentry *d)
+{
+	mem_free(d->former);
+	d->former = NULL;
+}
+
 static void set_name(struct mount *mt, struct mount_dentry *d, struct mount_name at)
 {
 	char key[KEY_SIZE];
@@ -128,6 +134,8 @@ void mount__dentry_moved(struct mount *mt, struct mount_name from, struct mount_
 
 	if (mount__view())
 		return;
+	if (source) /* the kernel has found it under its recorded name */
+		mount__dentry_has_moved(source);
 	mount__dentry_unname(mt, source);
 	mount__dentry_unname(mt, target);
 	if (source && to.parent)

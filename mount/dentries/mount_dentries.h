@@ -55,6 +55,7 @@ struct mount_dentry *mount__dentry_named(const struct mount *mt, struct mount_na
 struct mount_name mount__dentry_name(const char *key); /* borrows from @key */
 struct mount_dentry *mount__dentry_get(struct mount *mt, fs_ino ino); /* lasts until the next wait */
 void mount__dentry_unname(struct mount *mt, struct mount_dentry *d);  /* takes NULL */
+void mount__dentry_has_moved(struct mount_dentry *d); /* it needs its former name no more */
 bool mount__dentry_is_right(struct mount *mt, const struct mount_dentry *d, const struct fs_attr *a);
 
 /* ---- mount_follow.c ---- */

@@ -100,11 +100,10 @@ void mount__evict_before_request(const struct mount_request *r)
 	m->ino = 0;
 	if (!d || !d->former)
 		return;
-	if (h->nodeid == d->ino || (h->opcode != FUSE_LOOKUP && h->opcode != FUSE_GETATTR)) {
-		mem_free(d->former);
-		d->former = NULL;
+	if (h->nodeid == d->ino)
+		mount__dentry_has_moved(d);
+	if (!d->former || (h->opcode != FUSE_LOOKUP && h->opcode != FUSE_GETATTR))
 		return;
-	}
 	evict(mt, d->ino, mount__dentry_name(d->former));
 	m->retry_ns = env_mono_ns(loop_env(mt->loop));
 }

@@ -24,6 +24,7 @@
 struct process {
 	pid_t pid, parent;
 	bool is_tied; /* to a grant that has not been lifted */
+	bool hides_mappings;
 };
 
 struct tie { /* the process is a holder of that grant, or an heir */
@@ -84,15 +85,16 @@ uint64_t lineage_identify(pid_t thread, pid_t *guess)
 	return id_at(present_second(), *guess);
 }
 
-static bool is_skipped(const struct lineage *l, pid_t pid)
+/* `stat` and `maps` block most easily, so a search leaves them out first. */
+static unsigned times_blocked(const struct lineage *l, pid_t pid)
 {
 	const pid_t *skipped;
+	unsigned count = 0;
 
 	EACH(skipped, l->skipped) {
-		if (*skipped == pid)
-			return true;
+		count += *skipped == pid;
 	}
-	return false;
+	return count;
 }
 
 struct life { /* of the process that has a pid now */
@@ -108,7 +110,7 @@ static struct life life_of(const struct lineage *l, pid_t pid)
 	struct proc_stat stat;
 
 	life.result = proc_status(pid, &life.status, NULL);
-	if (life.result == PROC_SEEN && !life.status.in_exec && !is_skipped(l, pid) &&
+	if (life.result == PROC_SEEN && !life.status.in_exec && !times_blocked(l, pid) &&
 	    proc_stat(pid, &stat) == PROC_SEEN)
 		life.start_ticks = stat.start_ticks;
 	return life;
@@ -182,22 +184,21 @@ void lineage_weigh(struct lineage *l)
 }
 
 /* 0 unless the descriptor is of this mount. Sends no request. */
-static uint64_t inode_at(struct lineage *l, const struct proc_list *fds)
+static uint64_t inode_at(const struct lineage *l, const struct proc_list *fds)
 {
 	struct statx sx;
 
-	l->steps++;
 	if (statx(fds->dir, fds->name, AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, STATX_INO, &sx) != 0)
 		return 0;
 	return makedev(sx.stx_dev_major, sx.stx_dev_minor) == l->device ? sx.stx_ino : 0;
 }
 
-/* False: the search leaves the process out. */
+/* False: the search leaves its descriptors out. */
 static bool visit(struct lineage *l, pid_t pid)
 {
 	l->at = pid;
 	l->steps++;
-	return !is_skipped(l, pid);
+	return times_blocked(l, pid) < 2;
 }
 
 /* ---- holders ---- */
@@ -212,11 +213,6 @@ static void find_holder(struct lineage *l, struct lineage_file *f, uint64_t id, 
 		f->holder = id;
 }
 
-static bool lacks_holder(const struct lineage_file *f)
-{
-	return f->lost && !f->holder;
-}
-
 static void find_holders(struct lineage *l)
 {
 	struct life opener = {0}, locker = {0};
@@ -227,29 +223,41 @@ static void find_holders(struct lineage *l)
 			continue;
 		find_holder(l, f, f->opener, &opener);
 		find_holder(l, f, f->locker, &locker);
-		l->has_heirs |= lacks_holder(f);
+		f->inherited = !f->holder;
 	}
 }
 
 /* ---- heirs: they have inherited the descriptor of a holder that has ended ---- */
 
-static void list_descriptors(struct lineage *l, pid_t pid, struct buf *found)
+/* With @ino 0: of any inode. */
+static bool has_heirs(const struct lineage *l, uint64_t ino)
 {
-	for (struct proc_list fds = proc_descriptors(pid); proc_list_next(&fds);) {
-		struct descriptor d = {inode_at(l, &fds), pid, fds.number};
-		const struct lineage_file *f = l->files, *end = f + l->count;
+	for (const struct lineage_file *f = l->files; f < l->files + l->count; f++)
+		if (f->inherited && !f->lifted && (ino == 0 || f->ino == ino))
+			return true;
+	return false;
+}
 
-		while (d.ino && f < end && (f->ino != d.ino || !lacks_holder(f)))
-			f++;
-		if (d.ino && f < end)
+static void list_descriptors(const struct lineage *l, pid_t pid, _Atomic uint64_t *steps,
+			     struct buf *found)
+{
+	for (struct proc_list fds = proc_descriptors(pid); proc_list_next(&fds); ++*steps) {
+		struct descriptor d = {inode_at(l, &fds), pid, fds.number};
+
+		if (d.ino && has_heirs(l, d.ino))
 			append(found, &d, sizeof(d));
 	}
+}
+
+static long compare_files(const struct descriptor *a, const struct descriptor *b)
+{
+	return syscall(SYS_kcmp, a->pid, b->pid, KCMP_FILE, a->fd, b->fd);
 }
 
 /* Where kcmp is forbidden, a process seems to share with its ancestors, and to have no copies. */
 static bool share_file(const struct descriptor *a, const struct descriptor *b)
 {
-	long order = syscall(SYS_kcmp, a->pid, b->pid, KCMP_FILE, a->fd, b->fd);
+	long order = compare_files(a, b);
 
 	return order < 0 ? errno == EBADF || a->pid != b->pid : order == 0;
 }
@@ -288,25 +296,37 @@ static size_t count_opened(const struct lineage *l, const struct descriptor *d, 
 	return count;
 }
 
-/* A certain heir is the better one to name as the holder, so those come first. */
+/* The holder is the one to restart, and its end starts another search. So it should last. */
+static void tie_heir(struct lineage *l, const struct descriptor *d, bool is_certain)
+{
+	uint64_t id = id_at(l->second, d->pid);
+	bool may_hold = runs(l, id, &(struct life){0});
+
+	for (struct lineage_file *f = l->files; f < l->files + l->count; f++) {
+		if (!f->inherited || f->ino != d->ino)
+			continue;
+		tie(l, d->pid, f);
+		if (may_hold &&
+		    (!f->holder || (is_certain && descends(l, lineage_pid(f->holder), d->pid))))
+			f->holder = id;
+	}
+}
+
 static void find_heirs(struct lineage *l, const struct buf *all, bool lenient)
 {
 	const struct descriptor *d, *last = NULL;
+	bool is_heir = false;
 
 	EACH(d, *all) {
-		bool is_repeated = last && last->pid == d->pid && last->ino == d->ino;
+		bool is_new = !last || last->pid != d->pid || last->ino != d->ino;
 
 		last = d;
-		if (is_repeated || !visit(l, d->pid) ||
-		    count_had(l, all, d) <= count_opened(l, d, lenient))
-			continue;
-		for (struct lineage_file *f = l->files; f < l->files + l->count; f++) {
-			if (!f->lost || f->ino != d->ino ||
-			    (f->holder && (f->holder == f->opener || f->holder == f->locker)))
-				continue;
-			tie(l, d->pid, f);
-			f->holder = f->holder ? f->holder : id_at(l->second, d->pid);
-		}
+		if (is_new)
+			is_heir = visit(l, d->pid) && count_had(l, all, d) > count_opened(l, d, lenient);
+		if (is_heir && is_new)
+			tie_heir(l, d, lenient);
+		if (is_heir && !lenient)
+			append(&l->heirs, d, sizeof(*d));
 	}
 }
 
@@ -315,7 +335,7 @@ static bool read_processes(struct lineage *l)
 {
 	struct proc_list all = proc_processes();
 	struct buf descriptors = BUF_INIT;
-	bool complete = all.result == PROC_SEEN;
+	bool complete = all.result == PROC_SEEN, wants_heirs = has_heirs(l, 0);
 
 	while (proc_list_next(&all)) {
 		struct proc_status status;
@@ -326,8 +346,8 @@ static bool read_processes(struct lineage *l)
 			continue;
 		append(&l->processes, &(struct process){.pid = all.number, .parent = status.parent},
 		       sizeof(struct process));
-		if (visit(l, all.number) && l->has_heirs)
-			list_descriptors(l, all.number, &descriptors);
+		if (visit(l, all.number) && wants_heirs)
+			list_descriptors(l, all.number, &l->steps, &descriptors);
 	}
 	l->second = present_second();
 	find_heirs(l, &descriptors, true);
@@ -359,7 +379,7 @@ static void note_use(struct lineage *l, pid_t pid, uint64_t ino, enum lineage_ri
 /* The mode of a link in /proc tells how its file is open. */
 static void find_open_files(struct lineage *l, pid_t pid)
 {
-	for (struct proc_list fds = proc_descriptors(pid); proc_list_next(&fds);) {
+	for (struct proc_list fds = proc_descriptors(pid); proc_list_next(&fds); l->steps++) {
 		uint64_t ino = inode_at(l, &fds);
 		struct stat st;
 
@@ -369,18 +389,21 @@ static void find_open_files(struct lineage *l, pid_t pid)
 	}
 }
 
-/* A line is "FROM-TO rw-s OFFSET MAJOR:MINOR INODE PATH". mprotect can make `r--s` writable. */
-static void find_mappings(struct lineage *l, pid_t pid)
+/* A line is "FROM-TO rw-s OFFSET MAJOR:MINOR INODE PATH". False: they stay unknown. */
+static bool find_mappings(struct lineage *l, pid_t pid)
 {
-	char device[sizeof(" 00000000:00000000 ")], *rest = NULL;
+	char device[sizeof(" 00000000:00000000 ")];
 	struct buf maps = BUF_INIT;
 	struct proc_status status;
 
 	snprintf(device, sizeof(device), " %02x:%02x ", major(l->device), minor(l->device));
-	if (proc_status(pid, &status, NULL) == PROC_SEEN && !status.in_exec &&
-	    proc_read(pid, "maps", &maps) == PROC_SEEN)
-		rest = (char *)maps.data;
-	while (rest) {
+	if (proc_status(pid, &status, NULL) == PROC_GONE || status.in_exec)
+		return true;
+	if (times_blocked(l, pid) || proc_read(pid, "maps", &maps) != PROC_SEEN) {
+		buf_release(&maps);
+		return false;
+	}
+	for (char *rest = (char *)maps.data; rest;) {
 		const char *line = strsep(&rest, "\n"), *mode = strchr(line, ' ');
 		const char *ino = mode ? strstr(mode, device) : NULL;
 
@@ -388,6 +411,7 @@ static void find_mappings(struct lineage *l, pid_t pid)
 			note_use(l, pid, strtoull(ino + strlen(device), NULL, 10), LINEAGE_MAPPED);
 	}
 	buf_release(&maps);
+	return true;
 }
 
 static bool has_unowned(const struct lineage *l)
@@ -403,26 +427,30 @@ static bool has_unowned(const struct lineage *l)
 static void find_uses(struct lineage *l)
 {
 	struct life last = {0};
-	const struct process *p;
+	struct process *p;
 	bool wants_free;
 
 	for (struct lineage_file *f = l->files; f < l->files + l->count; f++) {
 		(void)visit(l, lineage_pid(f->opener));
 		f->unowned = f->maps && !exists(l, f->opener, &last);
-		if (f->maps && !f->unowned && descends(l, lineage_pid(f->opener), 0))
-			add_use(l, (struct use){f->ino, lineage_pid(f->opener), LINEAGE_OPEN});
 	}
 	wants_free = has_unowned(l);
 	EACH(p, l->processes) {
-		if ((!wants_free && !descends(l, p->pid, 0)) || !visit(l, p->pid))
+		if (!wants_free && !descends(l, p->pid, 0))
 			continue;
-		find_open_files(l, p->pid);
-		find_mappings(l, p->pid);
+		if (visit(l, p->pid))
+			find_open_files(l, p->pid);
+		p->hides_mappings = !find_mappings(l, p->pid);
 		wants_free = wants_free && has_unowned(l);
 	}
-	for (const struct lineage_file *f = l->files; f < l->files + l->count; f++)
+	for (const struct lineage_file *f = l->files; f < l->files + l->count; f++) {
+		pid_t opener = lineage_pid(f->opener);
+
 		if (f->unowned)
-			add_use(l, (struct use){f->ino, 0, LINEAGE_OPEN});
+			add_use(l, (struct use){f->ino, 0, LINEAGE_UNSEEN});
+		else if (f->maps && descends(l, opener, 0))
+			add_use(l, (struct use){f->ino, opener, LINEAGE_OPEN});
+	}
 }
 
 void lineage_search(struct lineage *l)
@@ -436,12 +464,17 @@ void lineage_search(struct lineage *l)
 
 enum lineage_risk lineage_risk(const struct lineage *l, uint64_t ino)
 {
-	enum lineage_risk risk = l->complete ? LINEAGE_SAFE : LINEAGE_OPEN;
+	enum lineage_risk risk = l->complete ? LINEAGE_SAFE : LINEAGE_UNSEEN;
 	const struct use *u;
 
 	EACH(u, l->uses) {
-		if (u->ino == ino && u->risk > risk && (u->pid == 0 || descends(l, u->pid, 0)))
-			risk = u->risk;
+		const struct process *user = u->ino == ino ? find(l, u->pid) : NULL;
+
+		if (u->ino != ino || (u->pid && !descends(l, u->pid, 0)))
+			continue;
+		risk = u->risk > risk ? u->risk : risk;
+		if (risk == LINEAGE_OPEN && user && user->hides_mappings)
+			risk = LINEAGE_UNSEEN;
 	}
 	return risk;
 }
@@ -451,25 +484,48 @@ void lineage_release(struct lineage *l)
 	buf_release(&l->skipped);
 	buf_release(&l->processes);
 	buf_release(&l->ties);
+	buf_release(&l->heirs);
 	buf_release(&l->uses);
 }
 
 /* ---- a later caller ---- */
 
+/* An heir from which @pid has a descriptor, although it may have left that heir's tree; or 0. */
+static pid_t find_giver(const struct lineage *l, pid_t pid)
+{
+	const struct descriptor *own, *theirs;
+	struct buf owned = BUF_INIT;
+	pid_t found = 0;
+
+	if (l->heirs.len > 0 && has_heirs(l, 0))
+		list_descriptors(l, pid, &(_Atomic uint64_t){0}, &owned);
+	EACH(own, owned) {
+		EACH(theirs, l->heirs) {
+			if (!found && own->ino == theirs->ino && compare_files(own, theirs) == 0)
+				found = theirs->pid;
+		}
+	}
+	buf_release(&owned);
+	return found;
+}
+
 /* The children of an ancestor that has just ended have another parent. A hidden ancestor ends the
  * chain. */
-static enum proc_result find_ancestor(const struct lineage *l, pid_t pid, pid_t *ancestor)
+static enum proc_result find_ancestor(const struct lineage *l, struct lineage_verdict *v)
 {
-	*ancestor = 0;
+	pid_t pid = v->process;
+
 	for (unsigned i = 0; i < ANCESTORS_MAX; i++) {
 		struct life life = life_of(l, pid);
 
 		if (life.result != PROC_SEEN)
 			return life.result == PROC_HIDDEN && i > 0 ? PROC_SEEN : life.result;
 		if (find(l, pid) && is_life_of(&life, id_at(l->second, pid)))
-			*ancestor = pid;
+			v->ancestor = pid;
+		else if (!v->giver)
+			v->giver = find_giver(l, pid);
 		pid = life.status.parent;
-		if (*ancestor || pid == 0)
+		if (v->ancestor || pid == 0)
 			return PROC_SEEN;
 	}
 	return PROC_UNKNOWN;
@@ -486,11 +542,12 @@ static bool is_outdated(const struct lineage *l)
 }
 
 /* It may be an heir that the search could not see. */
-static bool hides_descriptors(const struct lineage *l, pid_t pid)
+static bool hides_descriptors(const struct lineage *l, pid_t process, pid_t thread)
 {
 	char path[PROC_PATH_SIZE];
 
-	return l->has_heirs && access(proc_path(path, pid, "fd"), R_OK) != 0;
+	return has_heirs(l, 0) &&
+	       (times_blocked(l, process) > 1 || access(proc_path(path, thread, "fd"), R_OK) != 0);
 }
 
 void lineage_judge(const struct lineage *l, pid_t thread, struct lineage_verdict *v)
@@ -506,14 +563,14 @@ void lineage_judge(const struct lineage *l, pid_t thread, struct lineage_verdict
 		return;
 	*v = (struct lineage_verdict){.process = caller.process, .start_ticks = life.start_ticks};
 	for (unsigned i = 0; result == PROC_GONE && i < WALKS_MAX; i++)
-		result = find_ancestor(l, caller.process, &v->ancestor);
+		result = find_ancestor(l, v);
 	if (is_outdated(l)) /* after the walk, which the holder's end may have cut short */
 		v->state = LINEAGE_OUTDATED;
-	else if (l->complete && result == PROC_SEEN && !hides_descriptors(l, thread))
+	else if (l->complete && result == PROC_SEEN && !hides_descriptors(l, caller.process, thread))
 		v->state = LINEAGE_KNOWN;
 }
 
 bool lineage_fences(const struct lineage *l, const struct lineage_verdict *v)
 {
-	return v->state != LINEAGE_KNOWN || descends(l, v->ancestor, 0);
+	return v->state != LINEAGE_KNOWN || descends(l, v->ancestor, 0) || descends(l, v->giver, 0);
 }

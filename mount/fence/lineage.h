@@ -27,6 +27,7 @@ struct lineage_file { /* a lost grant, or an open file */
 	bool closed;	     /* its opener may have no descriptor of it any more */
 	bool maps;	     /* it is open with O_RDWR */
 	bool unowned;	     /* by the search: it maps, and no free process is known to have it */
+	bool inherited;	     /* by the search: a grant whose locker and opener have ended */
 	uint64_t holder;     /* by the search: the locker, the opener, or an heir; 0: none runs */
 	_Atomic bool lifted; /* by the caller, once the grant is gone */
 };
@@ -36,14 +37,13 @@ struct lineage {
 	uint64_t device;	    /* st_dev */
 	struct lineage_file *files; /* borrowed */
 	size_t count;
-	struct buf skipped; /* pid_t: processes whose files in /proc block */
+	struct buf skipped; /* pid_t: once for each earlier search that the process has blocked */
 
 	_Atomic uint64_t steps; /* these two tell another thread how far the search is */
 	_Atomic pid_t at;
 	bool complete;	 /* else nobody is known to be free */
-	bool has_heirs;	 /* a grant has neither its locker nor its opener */
 	uint64_t second; /* since the boot, when the table was read */
-	struct buf processes, ties, uses;
+	struct buf processes, ties, heirs, uses;
 };
 
 struct lineage_verdict {
@@ -55,9 +55,15 @@ struct lineage_verdict {
 	pid_t process;
 	uint64_t start_ticks; /* 0: unknown */
 	pid_t ancestor;	      /* the nearest one that the search has seen, or itself; 0: none */
+	pid_t giver;	      /* an heir with which it shares an open file; 0: none */
 };
 
-enum lineage_risk { LINEAGE_SAFE, LINEAGE_OPEN, LINEAGE_MAPPED };
+enum lineage_risk {
+	LINEAGE_SAFE,
+	LINEAGE_OPEN,	/* a fenced process could map it */
+	LINEAGE_UNSEEN, /* one may have mapped it */
+	LINEAGE_MAPPED,
+};
 
 /* These two wait for processes that are in exec, which may wait for the mount. The first reads all
  * processes, once. The second reads only a few; *@v is an earlier verdict of this search, or zeros.

@@ -23,8 +23,6 @@ void mount__fence_new(struct mount *mt);
 /* A successor calls this when its handles are final, and before any request runs. */
 void mount__fence_inherit(struct mount *mt);
 uint64_t mount__fence_opener(const struct mount_handle *h);  /* an id of lineage.h */
-uint64_t mount__fence_file(const struct mount_handle *h);    /* for fs_grant.file */
-uint32_t mount__fence_caller(const struct mount_request *r); /* its thread; 0: unknown */
 uint32_t mount__fence_process(struct mount *mt, pid_t thread); /* 0: unknown */
 
 /* From an operation. The last three may wait. */
@@ -49,7 +47,7 @@ int mount__fence_spoiled(const struct mount *mt, uint64_t fh);
 /* These wait for the search, whatever signals come. */
 int mount__fence_judge(struct fs_fence *x, uint32_t thread); /* for fs_fence_ops */
 int mount__fence_may_open(int flags);			     /* from an operation */
-int mount__fence_may_lock(struct mount *mt, uint64_t fh);    /* as mount__fence_spoiled */
+int mount__fence_may_lock(struct mount *mt, uint64_t fh);    /* also if it may be spoiled soon */
 bool mount__fence_has_pages(struct mount *mt, uint64_t node); /* can a fenced process store there? */
 void mount__fence_refused(struct mount_pages *p); /* a write-back has got ERR_LOCK_LOST */
 /* For a transaction's begin and commit by @thread, as the kernel has named it. */

@@ -1,5 +1,4 @@
 /* Notes in the shared state who has opened and locked each file. */
-#include <linux/fuse.h>
 
 #include "base/check.h"
 #include "base/err.h"
@@ -14,24 +13,19 @@
 
 /* ---- processes and open files ---- */
 
-uint32_t mount__fence_caller(const struct mount_request *r)
+static uint64_t identify(struct mount *mt, pid_t thread)
 {
-	return r->mount->own_proc ? ((const struct fuse_in_header *)r->buf.mem)->pid : 0;
-}
-
-static uint64_t identify(struct mount *mt, uint32_t thread)
-{
-	return lineage_identify((pid_t)thread, &mt->fence->processes[thread % MOUNT_FENCE_THREADS]);
+	return lineage_identify(thread, &mt->fence->processes[(uint32_t)thread % MOUNT_FENCE_THREADS]);
 }
 
 static uint64_t identify_caller(void)
 {
-	return identify(mount__request()->mount, mount__fence_caller(mount__request()));
+	return identify(mount__request()->mount, mount__caller_thread(mount__request()));
 }
 
 uint32_t mount__fence_process(struct mount *mt, pid_t thread)
 {
-	return (uint32_t)lineage_pid(identify(mt, (uint32_t)thread));
+	return (uint32_t)lineage_pid(identify(mt, thread));
 }
 
 /* A server of 0.5.0 leaves `process` as it was when it uses an entry again. */
@@ -47,7 +41,7 @@ uint64_t mount__fence_opener(const struct mount_handle *h)
 	return id >> LINEAGE_ID_BITS ? 0 : id;
 }
 
-uint64_t mount__fence_file(const struct mount_handle *h)
+static uint64_t file_of(const struct mount_handle *h)
 {
 	CHECK(h->fh <= UINT32_MAX);
 	return h->shared->opener << 32 | h->fh;
@@ -64,7 +58,7 @@ static struct mount_handle *handle_of(uint64_t fh)
 static struct fs_grant grant_through(const struct mount_handle *h)
 {
 	return (struct fs_grant){.ino = h->shared->node,
-				 .file = mount__fence_file(h),
+				 .file = file_of(h),
 				 .opener = mount__fence_opener(h)};
 }
 
@@ -83,7 +77,7 @@ void mount__fence_flushed(uint64_t fh)
 {
 	struct mount_handle *h = handle_of(fh);
 	pid_t opener = lineage_pid(mount__fence_opener(h));
-	pid_t closer = (pid_t)mount__fence_caller(mount__request());
+	pid_t closer = mount__caller_thread(mount__request());
 
 	if (h->with_opener && closer != opener)
 		closer = lineage_pid(identify_caller());
@@ -107,7 +101,7 @@ void mount__fence_closed(uint64_t fh, enum fs_grant_state state)
 	const struct mount_handle *h = handle_of(fh);
 
 	fs_fence_closed(&mount__request()->mount->fence->table, h->shared->node,
-			mount__fence_file(h), state);
+			file_of(h), state);
 }
 
 static bool may_have_stores(struct mount *mt, uint64_t node)
@@ -172,7 +166,7 @@ static bool is_outdated(const struct mount *mt, const struct fs_grant *g)
 {
 	const struct mount_handle *h = mount__handle(mt, (uint32_t)g->file);
 
-	return !h || mount__fence_file(h) != g->file ||
+	return !h || file_of(h) != g->file ||
 	       (g->state == FS_GRANT_HELD && !h->shared->marked);
 }
 

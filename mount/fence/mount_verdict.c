@@ -147,7 +147,7 @@ static void end_search(struct mount_fence *f)
 	f->search = NULL;
 }
 
-/* The new search leaves out the process that has blocked the last one. */
+/* The new search knows who has blocked the last one. */
 static void start_search(struct mount *mt)
 {
 	struct mount_fence *f = mt->fence;
@@ -342,7 +342,7 @@ static int judge_request(const struct mount_request *r)
 		return 0;
 	if (h->opcode == FUSE_WRITE && write->write_flags & FUSE_WRITE_CACHE)
 		return mount__fence_has_pages(r->mount, h->nodeid) ? ERR_LOCK_LOST : 0;
-	err = judge_thread(r->mount, (pid_t)mount__fence_caller(r));
+	err = judge_thread(r->mount, mount__caller_thread(r));
 	return err || h->opcode != FUSE_WRITE ? err : mount__fence_spoiled(r->mount, write->fh);
 }
 
@@ -400,7 +400,7 @@ int mount__fence_may_open(int flags)
 	struct mount_request *r = mount__request();
 	int err = (flags & O_ACCMODE) == O_RDONLY
 			  ? 0
-			  : judge_thread(r->mount, (pid_t)mount__fence_caller(r));
+			  : judge_thread(r->mount, mount__caller_thread(r));
 
 	r->losses = r->mount->fence->table.losses;
 	return err;
@@ -442,6 +442,9 @@ int mount__fence_spoiled(const struct mount *mt, uint64_t fh)
 
 int mount__fence_may_lock(struct mount *mt, uint64_t fh)
 {
-	(void)await_search(mt);
+	const struct mount_handle *h = mount__handle(mt, fh);
+
+	if (await_search(mt) && can_dirty_pages(h) && risk_of(mt, h->shared->node) >= LINEAGE_UNSEEN)
+		return ERR_LOCK_LOST;
 	return mount__fence_spoiled(mt, fh);
 }

@@ -16,6 +16,7 @@ start_bystander() {
 }
 start_server() { start_bystander server "$D" 400 10000 3000; }
 trace_server() { # trace_server CALLS
+	rm -f "$T/attached"
 	strace -f -e trace="$1" -o "$T/strace" -p "$(server_of "$ANCHOR")" 2>"$T/attached" 5>&- 7>&- &
 	TRACER=$!
 	until_true 20 grep attached "$T/attached"

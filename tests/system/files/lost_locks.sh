@@ -109,6 +109,10 @@ test_a_daemon_inherits_the_fence() {
 	hear failed "mkdir $D/late"
 	flock "$D/lock" mkdir "$D/successor"
 	hear failed "exec 8<$D/lock; mkdir $D/late"
+	mkfifo "$T/orphaned" "$T/result"
+	hear ok "( { read -r _ <$T/orphaned; mkdir $D/late; echo \$? >$T/result; } & )"
+	echo >"$T/orphaned"
+	[ "$(<"$T/result")" = 1 ]
 }
 become_daemon() { hear ok daemon a && wait "$PLAYER"; }
 test_a_daemon_from_after_the_search_is_an_heir() {

@@ -98,6 +98,61 @@ LOCK_CASE(a_far_waiter_passes_dead_ones)
 	drain(q, 5);
 }
 
+static void take_and_release(void *arg)
+{
+	struct waiting *w = arg;
+
+	waiting_fiber(w);
+	CHECK_OK(fs_lock_release(w->m->fs, w->f, w->l.kind, w->l.owner));
+}
+
+/* Far mounts often read the record between a release and the next grant. */
+FSC_CASE(a_long_wait_keeps_the_order)
+{
+	enum { COUNT = 128, ON_A_MOUNT = 4 };
+	struct waiting *w = mem_must_alloc(COUNT * sizeof(*w));
+	fs_ino f = fsc_file(m, ROOT, "f", "");
+	uint64_t served = 0;
+
+	keeping = m->fs->o.keep_locks = false;
+	m->x->delay_ns = 0;
+	CHECK_OK(set(m, f, posix(1, EX, 0, 0)));
+	for (unsigned i = 0; i < COUNT; i++) {
+		w[i] = (struct waiting){i % ON_A_MOUNT ? w[i - 1].m : other(m), f,
+					posix(2 + i, EX, 0, 0), .next = &served};
+		fsx_start(m->x, take_and_release, &w[i]);
+		pass(10 * NS_PER_MS);
+	}
+	m->x->delay_ns = 10 * NS_PER_MS;
+	CHECK_OK(set(m, f, posix(1, NONE, 0, 0)));
+	while (served < COUNT)
+		pass(NS_PER_S);
+	pass(NS_PER_S);
+	for (unsigned i = 0; i < COUNT; i++)
+		CHECK_U64_EQ(w[i].order, i + 1);
+	expect_nothing_left(m);
+	mem_free(w);
+}
+
+static void one_write_rings_few_bells(void)
+{
+	struct lock_table t;
+	unsigned rung = 0;
+
+	lock_table_init(&t);
+	for (unsigned i = 0; i < FS_LOCKS_MAX; i++) {
+		struct fs_lock w = posix(i, SH, i, i);
+
+		w.notice = LOCK_FAR;
+		CHECK_OK(lock_table_wait(&t, &w));
+	}
+	lock__move_up(&t);
+	for (unsigned i = 0; i < FS_LOCKS_MAX; i++)
+		rung += t.waiters.v[i].notice == LOCK_RUNG;
+	CHECK_TRUE(rung > 0 && rung < TXN_MUTS_MAX / 2);
+	lock_table_release(&t);
+}
+
 /* 0.6.0 writes 0 there, and rings no bell when it leaves. */
 static void older_waiters_make_nobody_far(void)
 {
@@ -142,6 +197,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(the_queue_moves_up_past_waiters_that_leave_kept),
 	CHECK_TEST(a_far_waiter_passes_dead_ones),
 	CHECK_TEST(a_far_waiter_passes_dead_ones_kept),
+	CHECK_TEST(a_long_wait_keeps_the_order),
+	CHECK_TEST(one_write_rings_few_bells),
 	CHECK_TEST(older_waiters_make_nobody_far),
 	CHECK_TEST(a_silent_reader_holds_up_no_other),
 };

@@ -13,6 +13,7 @@ static struct lineage_file files[2];
 static struct lineage all;
 static size_t count;
 static struct stat st;
+static pid_t blocker; /* of an earlier search */
 
 static void forget(void)
 {
@@ -37,6 +38,8 @@ static void search(void)
 	forget();
 	all = (struct lineage){.device = st.st_dev, .files = files, .count = count};
 	files[0].holder = 0;
+	if (blocker)
+		buf_add(&all.skipped, &blocker, sizeof(blocker));
 	lineage_search(&all);
 }
 
@@ -147,6 +150,10 @@ static void an_heir_has_a_descriptor_that_it_did_not_open(void)
 	lose(namesake(), 0);
 	CHECK_TRUE(is_fenced(getpid()));
 	CHECK_INT_EQ(lineage_pid(files[0].holder), getpid());
+	blocker = getpid();
+	lose(0, 0);
+	blocker = 0;
+	CHECK_TRUE(is_fenced(getpid()));
 	files[count++] = (struct lineage_file){.ino = st.st_ino, .opener = id_of(getpid())};
 	search();
 	CHECK_TRUE(is_fenced(getpid())); /* it has two, and opened one */
@@ -178,18 +185,21 @@ static void pages_are_at_risk_from_fenced_users(void)
 	CHECK_INT_EQ(risk_with_opener(id_of(getpid())), LINEAGE_SAFE);
 	CHECK_INT_EQ(risk_with_opener(namesake()), LINEAGE_SAFE); /* a free process has it */
 	CHECK_INT_EQ(risk_with_opener(id_of(other)), LINEAGE_OPEN);
-	CHECK_INT_EQ(risk_with_opener(0), LINEAGE_OPEN);
+	CHECK_INT_EQ(risk_with_opener(0), LINEAGE_UNSEEN);
 	lose(id_of(getpid()), 0);
 	CHECK_INT_EQ(risk_with_opener(id_of(getppid())), LINEAGE_OPEN);
 	page = mmap(NULL, 1, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
 	close(fd);
 	CHECK_INT_EQ(risk_with_opener(id_of(getppid())), LINEAGE_MAPPED);
+	blocker = getpid();
+	CHECK_INT_EQ(risk_with_opener(id_of(getpid())), LINEAGE_UNSEEN);
+	blocker = 0;
 	files[0].lifted = true;
 	lineage_weigh(&all);
 	CHECK_INT_EQ(lineage_risk(&all, st.st_ino), LINEAGE_SAFE);
 	CHECK_OK(munmap(page, 1));
 	lose(id_of(other), 0);
-	CHECK_INT_EQ(risk_with_opener(namesake()), LINEAGE_OPEN); /* its user may be in munmap */
+	CHECK_INT_EQ(risk_with_opener(namesake()), LINEAGE_UNSEEN); /* its user may be in munmap */
 	end_child(other);
 }
 

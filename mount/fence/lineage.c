@@ -495,10 +495,11 @@ static pid_t find_giver(const struct lineage *l, pid_t pid)
 {
 	const struct descriptor *own, *theirs;
 	struct buf owned = BUF_INIT;
+	_Atomic uint64_t steps = 0;
 	pid_t found = 0;
 
 	if (l->heirs.len > 0 && has_heirs(l, 0))
-		list_descriptors(l, pid, &(_Atomic uint64_t){0}, &owned);
+		list_descriptors(l, pid, &steps, &owned);
 	EACH(own, owned) {
 		EACH(theirs, l->heirs) {
 			if (!found && own->ino == theirs->ino && compare_files(own, theirs) == 0)

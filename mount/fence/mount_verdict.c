@@ -165,8 +165,10 @@ static void start_search(struct mount *mt)
 	s->lineage.count = files.len / sizeof(struct lineage_file);
 	buf_release(&files);
 	if (last && last->blocked) {
+		pid_t blocker = last->lineage.at;
+
 		buf_add_slice(&s->lineage.skipped, buf_slice(&last->lineage.skipped));
-		buf_add(&s->lineage.skipped, &(pid_t){last->lineage.at}, sizeof(pid_t));
+		buf_add(&s->lineage.skipped, &blocker, sizeof(blocker));
 		buf_must(&s->lineage.skipped);
 	}
 	end_search(f);

@@ -48,6 +48,7 @@ test_sqlite_beside_a_later_reader() {
 		lose
 		start_sqlite
 		insert 0
+		aside hear failed ": <>$D/db"
 		aside hear ok "coproc sqlite3 $D/db 2>&1"
 		aside hear ok 'echo "SELECT count(*) FROM t;" >&${COPROC[1]}; read -r n <&${COPROC[0]}; [ "$n" = 1 ]'
 		for n in {1..20}; do insert "$n"; done

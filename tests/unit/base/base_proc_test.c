@@ -33,7 +33,7 @@ static void stat_takes_any_name(void)
 static void stat_refuses_the_rest(void)
 {
 	static const char *const texts[] = {
-		"", "12 (a", "12 )a(" BEHIND_NAME, "12 (a)", "12 (a) ", "12 (a) S 7 1 1",
+		"", "12 (a", ("12 )a(" BEHIND_NAME), "12 (a)", "12 (a) ", "12 (a) S 7 1 1",
 		"12 (a) S -7 1 1 0 -1 4194560 9 0 0 0 14 15 0 0 -2 -20 1 0 22"};
 	struct proc_stat s;
 

@@ -106,6 +106,13 @@ static void take_and_release(void *arg)
 	CHECK_OK(fs_lock_release(w->m->fs, w->f, w->l.kind, w->l.owner));
 }
 
+static int watch_slowly(void *ctx, struct slice key, uint64_t version, uint64_t wait_ns, uint64_t *now)
+{
+	int err = fsx_watch(((struct fsx_mount *)ctx)->x, key, version, wait_ns, now);
+
+	return fiber_sleep(NS_PER_MS) ? ERR_INTERRUPTED : err;
+}
+
 /* Far mounts often read the record between a release and the next grant. */
 FSC_CASE(a_long_wait_keeps_the_order)
 {
@@ -120,6 +127,7 @@ FSC_CASE(a_long_wait_keeps_the_order)
 	for (unsigned i = 0; i < COUNT; i++) {
 		w[i] = (struct waiting){i % ON_A_MOUNT ? w[i - 1].m : other(m), f,
 					posix(2 + i, EX, 0, 0), .next = &served};
+		w[i].m->fs->b.watch = watch_slowly;
 		fsx_start(m->x, take_and_release, &w[i]);
 		pass(10 * NS_PER_MS);
 	}

@@ -63,8 +63,8 @@ static pid_t start_child(void)
 {
 	pid_t child = fork();
 
-	while (child == 0)
-		pause();
+	if (child == 0)
+		_exit(pause());
 	CHECK_TRUE(child > 0);
 	return child;
 }

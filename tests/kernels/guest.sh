@@ -37,7 +37,7 @@ truncate -s 32G "$work/disk"
 mkfs.ext4 -q -E lazy_itable_init=1,lazy_journal_init=1,assume_storage_prezeroed=1 "$work/disk"
 
 # With one processor, the guest's clock counts instructions. A busy host then causes no timeouts.
-machine=(-accel tcg -cpu Westmere -icount shift=0)
+machine=(-accel tcg -cpu Westmere -icount "shift=${GUEST_SHIFT:-0}")
 [ "${GUEST_CPUS:-1}" -eq 1 ] || machine=(-accel kvm -accel tcg -cpu Westmere -smp "$GUEST_CPUS")
 share() { echo "local,mount_tag=$1,path=$2,security_model=none,readonly=on,multidevs=remap"; }
 timeout "${GUEST_LIMIT_S:-14400}" qemu-system-x86_64 "${machine[@]}" -m 4G -nodefaults -nic none -display none -no-reboot \

@@ -15,7 +15,10 @@ export BUILD=${BUILD:-build}
 
 lines=("$@")
 case $* in
-'') mapfile -t lines < <(grep '^[a-z-]' "$here/all.list") ;;
+'')
+	mapfile -t lines < <(grep '^[a-z-]' "$here/all.list")
+	export GUEST_SHIFT=${GUEST_SHIFT:-2} GUEST_LIMIT_S=${GUEST_LIMIT_S:-86400}
+	;;
 --quick) mapfile -t lines < <(grep '^[a-z-]' "$here/quick.list") ;;
 esac
 parts_begin "$BUILD/kernel-results.txt"

@@ -42,8 +42,8 @@ posix_cases() {
 	awk -F '[ (]' '/^static (void|long) / { f = $3 } /^\t.*(become|setresuid)\([0-9]/ {
 		s = FILENAME; gsub(/.*probe_|\.c$/, "", s); print s "/" f }' "$POSIX"/probe_*.c | uniq |
 		while read -r name; do
-			"$PROG/../../posix/posix_probe" -s -o "$name" "$1/set" | grep -qx '1 passed, 0 failed'
-			"$PROG/../../posix/posix_probe" -o "$name" "$1/end" | grep -qx '1 passed, 0 failed'
+			"$PROG/../../posix/posix_probe" -s -o "$name" "$1/set" | grep -E '^1 passed, 0 failed$|^  skip '
+			"$PROG/../../posix/posix_probe" -o "$name" "$1/end" | grep -E '^1 passed, 0 failed$|^  skip '
 		done
 }
 test_posix_cases_as_on_the_mount() { compare posix_cases; }

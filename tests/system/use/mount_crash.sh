@@ -123,7 +123,9 @@ test_locked_files_are_fenced() {
 	hear EIO open a "$M/posix"
 	fails_with 'Input/output' perl -e 'truncate(shift, 0) or die $!' "$M/posix"
 	hear ok close b
-	hear ok open a "$M/posix"
+	hear EIO open a "$M/posix" # its other lock still fences the program
+	hear ok close c
+	until_true 20 hear ok open a "$M/posix"
 	hear ok lock a w
 	hear 'ok before' read a 0 9
 	player_end

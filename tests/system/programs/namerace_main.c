@@ -93,7 +93,8 @@ static void warm(const char *name)
 }
 
 /* An older kernel asks whether an entry is valid under the name that the entry has when the mount
- * reads the request. A lookup of "b" may have moved it there since, even without any timeouts. */
+ * reads the request. A lookup of "b" may have moved it there since, even without any timeouts. A
+ * second caller of "a" makes the mount itself look "b" up (limits.md). */
 static bool kernel_asks_for_the_walked_name(void)
 {
 	struct utsname u;
@@ -105,11 +106,11 @@ static bool kernel_asks_for_the_walked_name(void)
 /* The working directory never moves, so getcwd must never fail. */
 static void *walk(void *unused)
 {
-	unsigned count = kernel_asks_for_the_walked_name() ? 2 : 1;
+	bool uses_names = kernel_asks_for_the_walked_name();
 	char path[PATH_MAX];
 
 	for (unsigned i = 0; walking; i++) {
-		(void)!faccessat(here, names[i % count], F_OK, 0);
+		(void)!faccessat(here, uses_names ? names[i % 2] : ".", F_OK, 0);
 		if (!getcwd(path, sizeof(path)))
 			err(1, "getcwd");
 		usleep(200);

@@ -33,13 +33,21 @@ static int refresh_pages(struct mount_pages *p)
 }
 
 /* Before Linux 6.6, a direct request passes dirty pages by. A read would miss their stores, and their
- * write-back would undo a write. */
+ * write-back would undo a write. The parts of an append come at once, and must keep their order: so
+ * they do not wait behind the end, or else all of them wait. */
 static int write_back_range(struct mount_pages *p, uint64_t offset, size_t len)
 {
-	if (p->mount->features.direct_mmap || p->mappers == 0)
+	int err;
+
+	if (p->mount->features.direct_mmap || p->mappers == 0 ||
+	    (offset >= p->inode->size_max && p->held_writes == 0))
 		return 0;
 	mount__refresh_mark(p, (struct mount_range){offset, offset + len});
-	return refresh_pages(p);
+	if (p->held_writes++ > 0)
+		(void)mount__refresh_ask(p);
+	err = refresh_pages(p);
+	p->held_writes--;
+	return err;
 }
 
 /* ---- reading ---- */

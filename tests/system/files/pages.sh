@@ -133,6 +133,22 @@ test_without_direct_mmap() { # as before Linux 6.6
 	done
 	race all 4 "$OLD" "$OLD2" "$MNT"
 }
+# With few background slots, only the first part of such a call could wait for dirty pages.
+test_parts_of_a_direct_append_keep_their_order() {
+	mkdir "$T/ordered"
+	"$PAXFS" mount "$(store_endpoints)" "$T/ordered" -o nodirectmmap,max_background=3 3>&-
+	trap 'umount "$T/ordered"' EXIT
+	# shellcheck disable=SC2016 # for perl
+	perl -MFcntl -e 'require "syscall.ph";
+		@parts = map { sprintf "%033d\n", $_ } 1 .. 600;
+		$vector = join "", map { pack "PQ", $_, length } @parts;
+		for $path (map "$ARGV[0]/ordered$_", 1 .. 10) {
+			sysopen F, $path, O_RDWR | O_CREAT | O_DIRECT and syswrite F, "start\n" or die $!;
+			open G, "<", $path and <G> or die $!;
+			syscall(&SYS_pwritev2, fileno F, $vector, 600, 0, 0, 16) == 20400 or die $!; # RWF_APPEND
+			join("", <G>) eq join("", @parts) or die "the parts are mixed up";
+		}' "$T/ordered"
+}
 test_with_cache_fsync() { # alone it keeps its claims; beside others it releases them under open files
 	local mix
 	MOUNT_OPTIONS=cache=fsync mount_at "$FSYNC"

@@ -7,6 +7,7 @@
 void lock__node_free(struct fs_locks *l, struct lock_node *n)
 {
 	CHECK(n->users == 0 && !n->busy && LIST_EMPTY(&n->queued));
+	CHECK(!n->watcher);
 	HASH_DEL(l->nodes, n);
 	lock_table_release(&n->table);
 	lock_table_release(&n->mine);

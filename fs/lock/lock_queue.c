@@ -83,6 +83,7 @@ enum lock_way lock__way_to_wait(struct lock_call *c)
 {
 	enum lock_way way = way_of(c);
 
+	CHECK(c->n->busy && c->queued);
 	c->due = false;
 	if (way == LOCK_WATCHES && !c->recalls && !c->n->watcher)
 		c->n->watcher = c;
@@ -112,6 +113,7 @@ void lock__wake_waiters(struct lock_node *n)
 {
 	struct lock_call *c;
 
+	CHECK(!n->watcher || !n->watcher->recalls);
 	LIST_FOREACH(c, &n->queued, link) {
 		if (!look_ahead(c) && way_of(c) == LOCK_SLEEPS)
 			continue;

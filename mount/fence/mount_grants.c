@@ -20,7 +20,7 @@ static uint64_t identify(struct mount *mt, pid_t thread)
 
 static uint64_t identify_caller(void)
 {
-	return identify(mount__request()->mount, mount__caller_thread(mount__request()));
+	return identify(mount__request()->mount, mount__caller_pid());
 }
 
 uint32_t mount__fence_process(struct mount *mt, pid_t thread)
@@ -77,7 +77,7 @@ void mount__fence_flushed(uint64_t fh)
 {
 	struct mount_handle *h = handle_of(fh);
 	pid_t opener = lineage_pid(mount__fence_opener(h));
-	pid_t closer = mount__caller_thread(mount__request());
+	pid_t closer = mount__caller_pid();
 
 	if (h->with_opener && closer != opener)
 		closer = lineage_pid(identify_caller());

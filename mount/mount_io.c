@@ -32,24 +32,6 @@ static int refresh_pages(struct mount_pages *p)
 	return err;
 }
 
-/* Before Linux 6.6, a direct request passes dirty pages by. A read would miss their stores, and their
- * write-back would undo a write. The parts of an append come at once, and must keep their order: so
- * they do not wait behind the end, or else all of them wait. */
-static int write_back_range(struct mount_pages *p, uint64_t offset, size_t len)
-{
-	int err;
-
-	if (p->mount->features.direct_mmap || p->mappers == 0 ||
-	    (offset >= p->inode->size_max && p->held_writes == 0))
-		return 0;
-	mount__refresh_mark(p, (struct mount_range){offset, offset + len});
-	if (p->held_writes++ > 0)
-		(void)mount__refresh_ask(p);
-	err = refresh_pages(p);
-	p->held_writes--;
-	return err;
-}
-
 /* ---- reading ---- */
 
 /* A buffered write that arrives meanwhile has put its bytes into a page that was dropped since. */
@@ -215,10 +197,25 @@ static int write_in_turn(struct write *w)
 	return err;
 }
 
+/* Before Linux 6.6, a direct descriptor passes dirty pages by, and their write-back would undo the
+ * write. For O_DIRECT on any other descriptor, the kernel has written them back. It sends the parts
+ * of such a call at once, and a wait would mix up their order. */
+static int write_back_range(const struct write *w)
+{
+	struct mount_pages *p = w->pages;
+	uint32_t opened = mount__handle(p->mount, w->fh)->shared->flags;
+
+	if (p->mount->features.direct_mmap || p->mappers == 0 || w->offset >= p->inode->size_max ||
+	    (opened & (O_ACCMODE | O_APPEND)) == O_RDWR)
+		return 0;
+	mount__refresh_mark(p, (struct mount_range){w->offset, w->offset + w->data.len});
+	return refresh_pages(p);
+}
+
 static int write_direct(struct write *w)
 {
 	struct mount_pages *p = w->pages;
-	int err = w->how.append ? 0 : write_back_range(p, w->offset, w->data.len);
+	int err = w->how.append ? 0 : write_back_range(w);
 	uint64_t size = p->inode->size_max;
 
 	if (!err)

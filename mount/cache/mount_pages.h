@@ -46,7 +46,6 @@ struct mount_pages {
 	struct env_timer imposed;	  /* runs for a moment after each of them */
 	TAILQ_HEAD(, mount_transfer) transfers;
 	uint32_t writes; /* among them */
-	uint32_t held_writes; /* direct ones that wait for dirty pages before their transfer */
 	TAILQ_HEAD(, mount_transfer) unseen; /* writes that are done, but that a page may still miss */
 	bool flushing;	 /* pending changes are on their way to the store */
 	uint64_t flushes; /* that have begun */

@@ -149,6 +149,26 @@ test_parts_of_a_direct_append_keep_their_order() {
 			join("", <G>) eq join("", @parts) or die "the parts are mixed up";
 		}' "$T/ordered"
 }
+# Without file handles, the mount cannot tell whether the kernel has taken a smaller size.
+test_a_direct_append_keeps_its_order_after_a_truncation() {
+	mkdir "$T/unsure"
+	setpriv --bounding-set -dac_read_search \
+		"$PAXFS" mount "$(store_endpoints)" "$T/unsure" -o nodirectmmap,max_background=3 3>&-
+	trap 'umount "$T/unsure"' EXIT
+	# shellcheck disable=SC2016 # for perl
+	perl -MFcntl -e 'require "syscall.ph";
+		@parts = map { sprintf "%033d\n", $_ } 1 .. 600;
+		$vector = join "", map { pack "PQ", $_, length } @parts;
+		pipe R, W;
+		for $round (1 .. 10) {
+			($here, $there) = map "$_/unsure$round", @ARGV;
+			open G, "+>", $there and syswrite G, "start\n" x 10 and close G or die $!;
+			sysopen F, $here, O_RDWR | O_DIRECT and open G, "<", $here and truncate $there, 6 or die $!;
+			syscall(&SYS_sendfile, fileno W, fileno G, 0, 100) == 6 or die $!; # a short READ
+			syscall(&SYS_pwritev2, fileno F, $vector, 600, 0, 0, 16) == 20400 or die $!; # RWF_APPEND
+			join("", <G>) eq join("", @parts) or die "the parts are mixed up";
+		}' "$T/unsure" "$MNT"
+}
 test_with_cache_fsync() { # alone it keeps its claims; beside others it releases them under open files
 	local mix
 	MOUNT_OPTIONS=cache=fsync mount_at "$FSYNC"

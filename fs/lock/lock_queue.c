@@ -25,12 +25,12 @@ static bool is_far(const struct lock_table *t, const struct fs_lock *w)
 	return ahead == NEAR_WAITERS;
 }
 
-/* An earlier waiter of its mount wants the same range. */
+/* An earlier waiter of its mount wants the same lock. */
 static bool has_twin(const struct lock_table *t, const struct fs_lock *w)
 {
 	for (const struct fs_lock *l = t->waiters.v; l < w; l++)
-		if (l->session == w->session && l->kind == w->kind && l->start == w->start &&
-		    l->end == w->end)
+		if (l->session == w->session && l->kind == w->kind && l->mode == w->mode &&
+		    l->start == w->start && l->end == w->end)
 			return true;
 	return false;
 }

@@ -98,6 +98,23 @@ LOCK_CASE(a_far_waiter_passes_dead_ones)
 	drain(q, 5);
 }
 
+/* The holder may be waiting for what that reader holds elsewhere. */
+LOCK_CASE(a_reader_passes_a_far_writer_of_its_mount)
+{
+	struct queue *q = queue_up(m, FS_LOCK_POSIX, 3, 3);
+	struct fs_lock shared = q->held;
+	struct waiting reader;
+
+	shared.mode = SH;
+	CHECK_OK(set(m, q->f, shared));
+	shared.owner = 9;
+	start(&reader, q->w[2].m, q->f, shared);
+	pass(FS_LOCK_PATIENCE_NS + FS_LOCK_WATCH_NS);
+	CHECK_TRUE(reader.done);
+	CHECK_OK(fs_lock_release(reader.m->fs, q->f, shared.kind, shared.owner));
+	drain(q, 0);
+}
+
 static void take_and_release(void *arg)
 {
 	struct waiting *w = arg;
@@ -205,6 +222,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(the_queue_moves_up_past_waiters_that_leave_kept),
 	CHECK_TEST(a_far_waiter_passes_dead_ones),
 	CHECK_TEST(a_far_waiter_passes_dead_ones_kept),
+	CHECK_TEST(a_reader_passes_a_far_writer_of_its_mount),
+	CHECK_TEST(a_reader_passes_a_far_writer_of_its_mount_kept),
 	CHECK_TEST(a_long_wait_keeps_the_order),
 	CHECK_TEST(one_write_rings_few_bells),
 	CHECK_TEST(older_waiters_make_nobody_far),

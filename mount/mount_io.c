@@ -14,7 +14,7 @@
 
 /* Asynchronous writes share the kernel's background slots with the requests that a refresh waits
  * for, so they must not take all of them. */
-static int refresh_pages(struct mount_pages *p)
+static int refresh_pages(struct mount_pages *p, bool may_be_async)
 {
 	struct mount *mt = p->mount;
 	int err;
@@ -22,7 +22,7 @@ static int refresh_pages(struct mount_pages *p)
 	if (p->readers == 0 ||
 	    (!p->inode->filled && p->asked == p->done && TAILQ_EMPTY(&p->answers)))
 		return 0;
-	if (mt->pages.writes_waiting >= mt->features.background / 2) {
+	if (may_be_async && mt->pages.writes_waiting >= mt->features.background / 2) {
 		(void)mount__refresh_ask(p);
 		return 0;
 	}
@@ -209,7 +209,8 @@ static int write_back_range(const struct write *w)
 	    (opened & (O_ACCMODE | O_APPEND)) == O_RDWR)
 		return 0;
 	mount__refresh_mark(p, (struct mount_range){w->offset, w->offset + w->data.len});
-	return refresh_pages(p);
+	/* Those kernels need O_DIRECT for an asynchronous write, but later ones do not. */
+	return refresh_pages(p, w->has_o_direct || p->mount->cfg->options->no_direct_mmap);
 }
 
 static int write_direct(struct write *w)
@@ -227,7 +228,7 @@ static int write_direct(struct write *w)
 	TAILQ_INSERT_TAIL(&p->unseen, &w->done, link);
 	if (size < p->inode->size_max)
 		p->grows_from = size;
-	(void)refresh_pages(p); /* the write has happened, however this ends */
+	(void)refresh_pages(p, true); /* the write has happened, however this ends */
 	p->grows_from = 0;
 	TAILQ_REMOVE(&p->unseen, &w->done, link);
 	return 0;

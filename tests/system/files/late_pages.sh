@@ -6,6 +6,8 @@
 . "$(dirname "$0")/../lib/namespace_lib.sh"
 # shellcheck source=tests/system/lib/elastic_lib.sh
 . "$(dirname "$0")/../lib/elastic_lib.sh"
+# shellcheck source=tests/system/lib/player_lib.sh
+. "$(dirname "$0")/../lib/player_lib.sh"
 
 AS=()
 as_user() { AS=(setpriv --reuid daemon --regid daemon --clear-groups env PAXFS_CACHE_DIR="$T/user" PAXFS_KEY_FILE="$T/user/key"); }
@@ -173,6 +175,17 @@ test_the_last_page_is_no_hole() { # behind the pages of another file
 	kill -CONT $program
 	wait $program
 	perl -e 'open F, shift or die; my $last = (4 << 20) - 8192; exit(sysseek(F, $last, 3) != $last)' "$H/f"
+}
+test_no_store_undoes_a_later_write() { # though no background slot is free for a wait
+	begin_slowly
+	printf old >"$S/f"
+	player_start
+	hear ok open a "$H/f"
+	hear ok poke a map
+	printf new | dd of="$H/f" conv=notrunc status=none
+	hear ok fsync a
+	player_end
+	[ "$(<"$S/f")" = new ]
 }
 test_a_snapshot_has_the_pages() {
 	begin_slowly

@@ -447,6 +447,7 @@ void mount__inval_run(struct mount_inval *iv, void (*work)(void *ctx), void (*do
  * allocation, which is freed when the work has ended, and its starter and all joiners have left it. */
 struct mount_job {
 	struct mount *mount;
+	struct mount_inval *pool;
 	void (*work)(struct mount_job *job);
 	void (*release)(struct mount_job *job); /* frees what it owns; or NULL */
 	_Atomic pid_t thread;			/* 0: it has not begun */

@@ -30,6 +30,7 @@ struct inval_item {
 struct mount_inval {
 	struct mount *mount;
 	struct work_queue *queue;
+	uint64_t jobs_done;
 	bool ended; /* nobody waits for the items any more */
 };
 
@@ -139,6 +140,7 @@ static void job_ends(void *ctx)
 	struct mount_job *job = ctx;
 
 	job->done = true;
+	job->pool->jobs_done++;
 	fiber_cond_broadcast(&job->ended);
 	mount__job_leave(job);
 }
@@ -147,6 +149,7 @@ void mount__job_start(struct mount_inval *iv, struct mount_job *job,
 		      void (*work)(struct mount_job *job))
 {
 	job->mount = iv->mount;
+	job->pool = iv;
 	job->work = work;
 	job->users = 2; /* the starter and the thread */
 	mount__inval_run(iv, job_works, job_ends, job);
@@ -175,12 +178,15 @@ bool mount__job_await(struct mount_job *job, const _Atomic uint64_t *steps)
 
 	while (!job->done && !blocked) {
 		uint64_t end_ns = env_mono_ns(loop_env(job->mount->loop)) + BLOCKED_NS;
-		uint64_t before = steps ? *steps : 0;
+		uint64_t before = steps ? *steps : 0, jobs_done = job->pool->jobs_done;
+		bool was_queued = job->thread == 0;
 
 		while (!job->done && fiber_cond_wait(&job->ended, end_ns) != ERR_TIMEOUT) {
 			interrupted |= fiber_interrupted();
 			fiber_interrupt_clear();
 		}
+		if (was_queued && job->pool->jobs_done != jobs_done)
+			continue;
 		blocked = !job->done && (!steps || *steps == before) && mount__job_state(job) != 'R';
 	}
 	if (interrupted)

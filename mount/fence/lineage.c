@@ -312,9 +312,24 @@ static void tie_heir(struct lineage *l, const struct descriptor *d, bool is_cert
 	}
 }
 
+/* An heir's other files of the inode may come from a free process, as do those of later children. */
+static void omit_shared(struct lineage *l, const struct buf *others)
+{
+	const struct descriptor *other;
+	struct descriptor *d;
+
+	EACH(d, l->heirs) {
+		EACH(other, *others) {
+			if (other->ino == d->ino && visit(l, other->pid) && compare_files(d, other) == 0)
+				d->ino = 0;
+		}
+	}
+}
+
 static void find_heirs(struct lineage *l, const struct buf *all, bool lenient)
 {
 	const struct descriptor *d, *last = NULL;
+	struct buf others = BUF_INIT;
 	bool is_heir = false;
 
 	EACH(d, *all) {
@@ -325,9 +340,11 @@ static void find_heirs(struct lineage *l, const struct buf *all, bool lenient)
 			is_heir = visit(l, d->pid) && count_had(l, all, d) > count_opened(l, d, lenient);
 		if (is_heir && is_new)
 			tie_heir(l, d, lenient);
-		if (is_heir && !lenient)
-			append(&l->heirs, d, sizeof(*d));
+		if (!lenient)
+			append(is_heir ? &l->heirs : &others, d, sizeof(*d));
 	}
+	omit_shared(l, &others);
+	buf_release(&others);
 }
 
 /* A process that forks and exits meanwhile has a child with a larger pid, which the list reaches. */
@@ -490,24 +507,29 @@ void lineage_release(struct lineage *l)
 
 /* ---- a later caller ---- */
 
-/* An heir from which @pid has a descriptor, although it may have left that heir's tree; or 0. */
-static pid_t find_giver(const struct lineage *l, pid_t pid)
+/* Looks for an heir from which @pid has a descriptor, although it may have left that heir's tree.
+ * If an heir's descriptor is gone, only another search can tell. */
+static void find_giver(const struct lineage *l, pid_t pid, struct lineage_verdict *v)
 {
 	const struct descriptor *own, *theirs;
 	struct buf owned = BUF_INIT;
 	_Atomic uint64_t steps = 0;
-	pid_t found = 0;
+	bool is_gone = false;
 
 	if (l->heirs.len > 0 && has_heirs(l, 0))
 		list_descriptors(l, pid, &steps, &owned);
 	EACH(own, owned) {
 		EACH(theirs, l->heirs) {
-			if (!found && own->ino == theirs->ino && compare_files(own, theirs) == 0)
-				found = theirs->pid;
+			long order = own->ino == theirs->ino ? compare_files(own, theirs) : 1;
+
+			is_gone |= order < 0 && (errno == ESRCH || errno == EBADF);
+			if (order == 0)
+				v->giver = theirs->pid;
 		}
 	}
+	if (is_gone && !v->giver)
+		v->state = LINEAGE_OUTDATED;
 	buf_release(&owned);
-	return found;
 }
 
 /* The children of an ancestor that has just ended have another parent. A hidden ancestor ends the
@@ -524,7 +546,7 @@ static enum proc_result find_ancestor(const struct lineage *l, struct lineage_ve
 		if (find(l, pid) && is_life_of(&life, id_at(l->second, pid)))
 			v->ancestor = pid;
 		else if (!v->giver)
-			v->giver = find_giver(l, pid);
+			find_giver(l, pid, v);
 		pid = life.status.parent;
 		if (v->ancestor || pid == 0)
 			return PROC_SEEN;
@@ -565,7 +587,7 @@ void lineage_judge(const struct lineage *l, pid_t thread, struct lineage_verdict
 	*v = (struct lineage_verdict){.process = caller.process, .start_ticks = life.start_ticks};
 	for (unsigned i = 0; result == PROC_GONE && i < WALKS_MAX; i++)
 		result = find_ancestor(l, v);
-	if (is_outdated(l)) /* after the walk, which the holder's end may have cut short */
+	if (v->state == LINEAGE_OUTDATED || is_outdated(l)) /* a holder's end may have cut the walk */
 		v->state = LINEAGE_OUTDATED;
 	else if (l->complete && result == PROC_SEEN && !hides_descriptors(l, caller.process, thread))
 		v->state = LINEAGE_KNOWN;

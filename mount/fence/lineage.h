@@ -50,7 +50,7 @@ struct lineage_verdict {
 	enum {
 		LINEAGE_UNKNOWN,
 		LINEAGE_KNOWN,
-		LINEAGE_OUTDATED, /* a holder has ended, so only another search finds its heirs */
+		LINEAGE_OUTDATED, /* a holder or heir is gone: only a new search finds its heirs */
 	} state;
 	pid_t process;
 	uint64_t start_ticks; /* 0: unknown */

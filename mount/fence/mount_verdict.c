@@ -24,6 +24,7 @@ struct fence_search {
 	bool blocked, outdated, applied;
 	struct lineage lineage; /* its files lie behind the grants, and the lost ones come first */
 	struct lineage_verdict verdicts[VERDICTS];
+	struct judgement *first[VERDICTS]; /* under way, for a process without a verdict; or NULL */
 	size_t grant_count;
 	struct fs_grant grants[];
 };
@@ -31,7 +32,7 @@ struct fence_search {
 struct judgement {
 	struct mount_job job;
 	struct fence_search *search; /* joined */
-	pid_t thread;
+	pid_t process, thread;
 	struct lineage_verdict verdict;
 };
 
@@ -279,24 +280,42 @@ static void release_judgement(struct mount_job *job)
 	mount__job_leave(&container_of(job, struct judgement, job)->search->job);
 }
 
-/* False: exec has blocked the verdict. */
-static bool ask(struct mount *mt, struct fence_search *s, pid_t thread, struct lineage_verdict *v)
+/* False: exec has blocked it. Leaves the job. */
+static bool await_verdict(struct judgement *j, struct lineage_verdict *v)
 {
-	struct lineage_verdict *known = &s->verdicts[mount__fence_process(mt, thread) % VERDICTS];
-	struct judgement *j = mem_must_alloc(sizeof(*j));
-	bool done;
+	struct fence_search *s = j->search;
+	uint32_t slot = (uint32_t)j->process % VERDICTS;
+	bool done = mount__job_await(&j->job, NULL);
 
-	*j = (struct judgement){
-		.job.release = release_judgement, .search = s, .thread = thread, .verdict = *known};
-	mount__job_join(&s->job);
-	mount__job_start(mt->pools[MOUNT_POOL_PROC], &j->job, judgement_main);
-	done = mount__job_await(&j->job, NULL);
 	if (done) {
-		*known = *v = j->verdict;
+		s->verdicts[slot] = *v = j->verdict;
 		s->outdated |= v->state == LINEAGE_OUTDATED;
 	}
+	if (s->first[slot] == j)
+		s->first[slot] = NULL;
 	mount__job_leave(&j->job);
 	return done;
+}
+
+/* The first verdict on a process may read all its descriptors. Its other threads only confirm it. */
+static bool ask(struct mount *mt, struct fence_search *s, pid_t thread, struct lineage_verdict *v)
+{
+	pid_t process = (pid_t)mount__fence_process(mt, thread);
+	uint32_t slot = (uint32_t)process % VERDICTS;
+	struct judgement *j = mem_must_alloc(sizeof(*j)), *first = s->first[slot];
+
+	*j = (struct judgement){
+		.job.release = release_judgement, .search = s, .process = process, .thread = thread};
+	mount__job_join(&s->job);
+	if (first && first->process == process) {
+		mount__job_join(&first->job);
+		(void)await_verdict(first, v);
+	} else if (!first && s->verdicts[slot].process != process) {
+		s->first[slot] = j;
+	}
+	j->verdict = s->verdicts[slot];
+	mount__job_start(mt->pools[MOUNT_POOL_PROC], &j->job, judgement_main);
+	return await_verdict(j, v);
 }
 
 static int refuse_unknown(void)

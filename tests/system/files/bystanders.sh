@@ -145,6 +145,21 @@ test_a_server_waits_for_one_search() {
 	[ "$(cat "$S"/log* | wc -l) $(logged 'does not show')" = '1200 0' ]
 	player_end
 }
+test_the_threads_of_a_later_server_share_one_verdict() {
+	begin
+	talk_to flock "$D/lock" setsid -f bash -c "$OBEY"
+	wait "$PLAYER"
+	set_aside
+	lose
+	aside hear failed "mkdir $D/late"
+	mkdir "$S"/{1..16}
+	trace_server openat
+	perl -Mthreads -MPOSIX -e 'dup 0 for 1 .. 900; pipe R, W;
+		@all = map { threads->create(sub { sysread R, $byte, 1; mkdir "$ARGV[0]/$_[0]/made" }, $_) } 1 .. 16;
+		syswrite W, "x" x 16; $_->join or die for @all' "$D"
+	traced '/fd",'
+	[ "$count" -eq 1 ]
+}
 test_commits_search_no_descriptors() {
 	begin
 	start_bystander server "$D" 1 10000 0

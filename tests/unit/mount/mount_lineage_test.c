@@ -2,6 +2,7 @@
 #include <pthread.h>
 #include <signal.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -64,7 +65,7 @@ static pid_t start_child(void)
 	pid_t child = fork();
 
 	if (child == 0)
-		_exit(pause());
+		_exit(prctl(PR_SET_PDEATHSIG, SIGKILL) || pause());
 	CHECK_TRUE(child > 0);
 	return child;
 }
@@ -166,6 +167,44 @@ static void an_heir_has_a_descriptor_that_it_did_not_open(void)
 	close(fds[0]);
 }
 
+static void a_file_that_an_heir_shares_with_its_opener_fences_nobody(void)
+{
+	pid_t heir, later;
+	int fds[2];
+
+	CHECK_OK(pipe(fds));
+	CHECK_OK(fstat(fds[0], &st));
+	heir = start_child();
+	close(fds[1]);
+	lose(namesake(), 0);
+	files[count++] = (struct lineage_file){.ino = st.st_ino, .opener = id_of(getpid())};
+	search();
+	later = start_child();
+	CHECK_TRUE(is_fenced(heir));
+	CHECK_FALSE(is_fenced(later));
+	end_child(heir);
+	end_child(later);
+	close(fds[0]);
+}
+
+static void an_heir_that_hands_its_file_on_outdates_the_search(void)
+{
+	struct lineage_verdict v = {0};
+	int fd = memfd_create("lock", 0);
+	pid_t later;
+
+	CHECK_OK(fstat(fd, &st));
+	lose(namesake(), 0);
+	later = start_child();
+	close(fd);
+	lineage_judge(&all, later, &v);
+	CHECK_INT_EQ(v.state, LINEAGE_OUTDATED);
+	search();
+	CHECK_TRUE(is_fenced(later));
+	CHECK_INT_EQ(lineage_pid(files[0].holder), later);
+	end_child(later);
+}
+
 static int risk_with_opener(uint64_t opener)
 {
 	files[1] = (struct lineage_file){.ino = st.st_ino, .opener = opener, .maps = true};
@@ -210,6 +249,8 @@ static const struct check_test tests[] = {
 	TEST(a_reused_pid_is_another_process),
 	TEST(the_end_of_a_holder_outdates_the_search),
 	TEST(an_heir_has_a_descriptor_that_it_did_not_open),
+	TEST(a_file_that_an_heir_shares_with_its_opener_fences_nobody),
+	TEST(an_heir_that_hands_its_file_on_outdates_the_search),
 	TEST(pages_are_at_risk_from_fenced_users),
 };
 CHECK_MAIN(tests)

@@ -53,7 +53,7 @@ test_an_old_mount_leaves_the_new_one() {
 	local old
 	EP=$(store_endpoints)
 	second_mount
-	old=$(pgrep -f "paxfs mount .* $MNT2\$")
+	old=$(pgrep -f "paxfs mount .* $MNT2( -o .*)?\$")
 	exec 7<"$MNT2" # keeps the old mount alive
 	umount -l "$MNT2"
 	second_mount 7<&-
@@ -61,7 +61,7 @@ test_an_old_mount_leaves_the_new_one() {
 	until_true 20 gone "$old"
 	mountpoint "$MNT2"
 	ls "$MNT2"
-	old=$(pgrep -f "paxfs mount .* $MNT2\$")
+	old=$(pgrep -f "paxfs mount .* $MNT2( -o .*)?\$")
 	kill "$old"
 	until_true 20 gone "$old"
 	if grep " $MNT2 " /proc/mounts; then die "a mount in its place must unmount itself"; fi
@@ -69,7 +69,7 @@ test_an_old_mount_leaves_the_new_one() {
 test_unmounting_without_a_store_ends() {
 	EP=$(store_endpoints)
 	second_mount
-	pid=$(pgrep -f "paxfs mount .* $MNT2\$")
+	pid=$(pgrep -f "paxfs mount .* $MNT2( -o .*)?\$")
 	for i in $(seq 400); do echo "$i" >"$MNT2/orphan$i"; done
 	cat "$MNT2"/orphan* >/dev/null                  # access times to be written
 	exec 7<"$MNT2/orphan1"

@@ -159,6 +159,7 @@ test_an_evicted_mount_cannot_write_under_its_lock() {
 	store
 	rm -f "$MNT/held"
 	hold_on_second
+	! mounts_buffer || sync "$MNT2/held"
 	waiter_on_first
 	session=$(session_of "$MNT2")
 	"$PAXFS" clients --evict "$session"
@@ -174,9 +175,11 @@ test_an_evicted_mount_cannot_write_under_its_lock() {
 	[ "$refused" -eq 1 ]
 	unmount_quietly "$MNT2"
 }
+second_has_ended() { ! pgrep -f "paxfs mount $EP $MNT2"; }
 test_a_killed_mount_holds_nothing_when_its_session_is_over() {
 	local pid
 	store
+	until_true 30 second_has_ended
 	second_mount
 	pid=$(pgrep -f "paxfs mount $EP $MNT2" | head -n 1)
 	hold_on_second

@@ -364,7 +364,8 @@ binds_of_both() {
 	umount "$MNT"
 	ends 1 'needs the whole mount' txn -m "$T/ro" -- true
 }
-test_binds_and_mounts_below() { in_namespace binds_of_both; }
+sees_moves_late() { mounts_buffer && skip "with cache=close, a mount sees the other's rename only later"; }
+test_binds_and_mounts_below() { sees_moves_late || in_namespace binds_of_both; }
 
 stale_binds() {
 	local place
@@ -410,7 +411,7 @@ unreachable_bind() {
 	ends 0 "$T/open .Permission denied.*Read-only" sh_txn "touch mine; ! touch $T/open/x"
 	is "$(echo *)/$(ls private/open)" 'mine n private/'
 }
-test_binds_that_the_view_lacks_are_read_only() { in_namespace 'both stale_binds; unreachable_bind'; }
+test_binds_that_the_view_lacks_are_read_only() { sees_moves_late || in_namespace 'both stale_binds; unreachable_bind'; }
 
 late_binds() { # one comes during the first run, and so before the second
 	install -d -m 777 "$T/late"

@@ -65,7 +65,7 @@ static pid_t start_child(void)
 	pid_t child = fork();
 
 	if (child == 0)
-		_exit(prctl(PR_SET_PDEATHSIG, SIGKILL) || pause());
+		_exit(prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 ? pause() : 1);
 	CHECK_TRUE(child > 0);
 	return child;
 }

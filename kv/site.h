@@ -96,6 +96,8 @@ int kv_site_leader_report(struct kv_client *c, struct buf *out, struct msg *m);
 int kv_site_find_latest(struct kv_client *c, bool keeps, struct kv_snap *out, struct msg *m);
 /* The snapshot that has @id, and can be read. ERR_NOT_FOUND, also if it is broken or being dropped. */
 int kv_snap_find_id(struct kv_client *c, uint64_t id, struct kv_snap *out, struct msg *m);
+/* Does some group lack the snapshot @id, which may be 0? The catalog learns of that only later. */
+int kv_site_lacks(struct kv_client *c, uint64_t id, bool *lacks, struct msg *m);
 /* Makes the step @id a manual snapshot, which never expires. If it is gone, @name stays as it is. */
 int kv_site_preserve(struct kv_client *c, uint64_t id, char name[KV_SNAP_NAME_MAX + 1], struct msg *m);
 

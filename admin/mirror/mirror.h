@@ -4,15 +4,7 @@
 #define PAXFS_ADMIN_MIRROR_H
 
 #include "admin/mirror/mirror_copy.h"
-#include "kv/site.h"
-
-enum mirror_phase {	  /* kv_site.phase: what the live keys are. These numbers are stored. */
-	MIRROR_IDLE,	  /* those of the latest step; none before the first */
-	MIRROR_COPYING,	  /* `next` below the cursor; from there on, each is `base` or `next` */
-	MIRROR_COMPARING, /* `next` below the cursor; from there on, anything */
-	MIRROR_TORN,	  /* anything */
-	MIRROR_OWN,	  /* those of its time as a source, until the cluster number rises */
-};
+#include "admin/mirror/mirror_decide.h"
 
 struct mirror { /* the caller sets the first part, and zeroes the rest */
 	struct kv_client_config config; /* of the standby; what it points to is borrowed */
@@ -24,7 +16,6 @@ struct mirror { /* the caller sets the first part, and zeroes the rest */
 	struct kv_client *standby; /* owned; after mirror_connect */
 	struct kv_site site;	   /* the record, as last read or written */
 	bool is_writer;
-	bool repairs;
 	bool went_back;	  /* the record has become older, and is not yet TORN */
 	uint64_t session; /* with which it last took over; outlasts mirror_close */
 	uint64_t boot;	  /* of meta's leader, when it last took over */
@@ -39,6 +30,11 @@ struct mirror { /* the caller sets the first part, and zeroes the rest */
 		bool compared;
 	} step;
 };
+
+static inline uint32_t mirror_number(const struct mirror *mi) /* of the standby's cluster */
+{
+	return KV_CLUSTER_NUMBER(kv_client_layout(mi->standby)->version);
+}
 
 /* Opens `standby` if need be, and reads `site`. It finishes a cut rise of the cluster number. */
 int mirror_connect(struct mirror *mi, struct msg *m);

@@ -85,8 +85,8 @@ static int become_standby(struct mirror *mi, const struct kv_snap *latest, const
 	struct kv_site *s = &mi->site;
 
 	CHECK(latest->id != 0);
+	mirror_enter(s, MIRROR_OWN);
 	s->state = KV_SITE_STANDBY;
-	s->phase = MIRROR_OWN;
 	s->number = KV_CLUSTER_NUMBER(kv_client_layout(mi->standby)->version);
 	s->final = false;
 	s->latest_id = latest->id;

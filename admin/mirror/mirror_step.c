@@ -1,4 +1,4 @@
-/* One step: a snapshot of the source, the copy, and the commit. README.md has the phases. */
+/* One step: gathers the facts for mirror_decide, and does what that says. */
 #include <stdio.h>
 #include <time.h>
 
@@ -6,8 +6,15 @@
 #include "base/check.h"
 #include "base/err.h"
 
-#define ATTEMPTS 4u /* each may find that a snapshot is gone, or that a cluster number has changed */
-#define REDOS	 100u /* one for each new leader of the standby; a first copy can take days */
+#define ACTIONS_MAX 24u	 /* in one session: a step needs two, and each mishap up to four more */
+#define REDOS	    100u /* one for each new leader of the standby; a first copy can take days */
+
+struct stepping { /* in one session */
+	struct mirror *mirror;
+	struct mirror_facts facts;
+	struct kv_site theirs;
+	struct kv_site_step taken; /* the snapshot that this session has taken; or zeros */
+};
 
 static int at_source(struct msg *m, int err)
 {
@@ -24,11 +31,6 @@ uint32_t mirror_percent(struct slice cursor)
 static bool is_store(struct kv_client *c, const uint8_t id[KV_CLUSTER_ID_SIZE])
 {
 	return memcmp(kv_client_layout(c)->cluster, id, KV_CLUSTER_ID_SIZE) == 0;
-}
-
-static bool has_had_step(const struct kv_site *s)
-{
-	return s->latest_id || s->base.time_ns;
 }
 
 static bool is_final(const struct mirror *mi, const struct kv_site *theirs, struct kv_site_step step)
@@ -60,7 +62,7 @@ static int read_source(struct mirror *mi, struct kv_site *out, struct msg *m)
 		return msg_set(m, ERR_INVAL, "a store cannot follow itself");
 	if (kv_site_is_standby(out))
 		return msg_set(m, ERR_INVAL, "the source is a standby, too: promote one of the two");
-	if (is_store(mi->source, mi->site.source) || !has_had_step(&mi->site))
+	if (is_store(mi->source, mi->site.source) || !mirror_has_had_step(&mi->site))
 		return 0;
 	cluster_id_text(mi->site.source, followed);
 	cluster_id_text(kv_client_layout(mi->source)->cluster, given);
@@ -98,17 +100,6 @@ static int report(struct mirror *mi, struct msg *m)
 	return at_source(m, kv_follower_report(mi->source, &self, m));
 }
 
-/* The source may have lost changes, so the latest step may be their only copy. It also gives out data
- * versions again, which incremental backups of the standby would trust under the same cluster number. */
-static int distrust_history(struct mirror *mi, struct msg *m)
-{
-	int err = kv_site_preserve(mi->standby, mi->site.latest_id, mi->step.kept, m);
-
-	if (!err)
-		mi->site.renumber = mi->site.number + 1;
-	return err;
-}
-
 /* Is @step the base that a standby has last reported? */
 static int ask_if_base(struct mirror *mi, struct kv_site_step step, bool *is_base, struct msg *m)
 {
@@ -122,93 +113,76 @@ static int ask_if_base(struct mirror *mi, struct kv_site_step step, bool *is_bas
 	return err;
 }
 
-/* A source that neither has the base nor remembers it may have gone back in time, as in a rescue.
- * ERR_STALE: the base is gone. */
-static int find_base(struct mirror *mi, struct msg *m)
-{
-	struct kv_site *s = &mi->site;
-	bool remembers;
-	int err = mirror_find_step(mi->source, s->base, m);
-
-	if (err != ERR_STALE || !s->base.source_id)
-		return err;
-	err = ask_if_base(mi, s->base, &remembers, m);
-	if (!err && !remembers)
-		err = distrust_history(mi, m);
-	if (!err && !remembers) {
-		s->base.source_id = 0; /* once is enough */
-		err = kv_site_put(mi->standby, s, m);
-	}
-	return err ? err : ERR_STALE;
-}
-
 int mirror_register(struct mirror *mi, struct msg *m)
 {
 	CHECK(mi->is_writer);
 	return mi->site.next.source_id ? 0 : report(mi, m); /* a report would drop `next` */
 }
 
-/* ---- beginning ---- */
+/* ---- facts ---- */
 
-/* 0: the live keys are those of the base. ERR_STALE: the sites have no common snapshot. */
-static int return_to_base(struct mirror *mi, struct msg *m)
+static int ask_if_gone(struct mirror *mi, struct kv_site_step step, bool *is_gone, struct msg *m)
 {
-	int err;
+	int err = kv_follower_find(mi->source, step, m);
 
-	if (mi->repairs)
-		return ERR_STALE;
-	if (!has_had_step(&mi->site))
-		return mi->site.phase == MIRROR_IDLE ? 0 : ERR_STALE;
-	err = find_base(mi, m);
-	return err ? err : mirror_undo(mi, m);
+	*is_gone = err == ERR_NOT_FOUND;
+	return *is_gone ? 0 : at_source(m, err);
 }
 
-/* ERR_STALE: the standby's cluster number must rise first. */
-static int follow_number(struct mirror *mi, uint32_t number, struct msg *m)
+static int find_base(struct mirror *mi, enum mirror_base *out, struct msg *m)
 {
-	struct kv_site *s = &mi->site;
-	int err = has_had_step(s) && s->source_number != number ? distrust_history(mi, m) : 0;
+	const struct kv_site_step base = mi->site.base;
+	bool is_gone = true, remembers = true;
+	int err = base.source_id ? ask_if_gone(mi, base, &is_gone, m) : 0;
 
+	if (!err && is_gone && base.source_id)
+		err = ask_if_base(mi, base, &remembers, m);
+	*out = !is_gone ? MIRROR_BASE_KEPT : remembers ? MIRROR_BASE_DROPPED : MIRROR_BASE_FORGOTTEN;
+	return err;
+}
+
+/* Reads name only its id, which old disk images may have given out again. A step that has been
+ * committed before is from old disk images of the standby, which may have keys of a later one. */
+static int find_next(struct stepping *t, struct msg *m)
+{
+	struct mirror *mi = t->mirror;
+	int err = ask_if_gone(mi, mi->site.next, &t->facts.lacks_next, m);
+
+	if (!err && !t->facts.lacks_next && !t->facts.copied)
+		err = ask_if_base(mi, mi->site.next, &t->facts.lacks_next, m);
+	return err;
+}
+
+static int take_next(struct stepping *t, struct msg *m)
+{
+	struct kv_follow self = describe(t->mirror);
+	struct kv_snap next;
+	int err;
+
+	if (t->taken.source_id)
+		return 0;
+	err = kv_follower_snapshot(t->mirror->source, &self, &next, m);
 	if (err)
-		return err;
-	s->source_number = number;
-	return s->renumber > s->number ? msg_set(m, ERR_STALE, "the source may have lost changes") : 0;
+		return msg_wrap(m, err, "cannot take a snapshot of the source");
+	t->taken = (struct kv_site_step){next.id, next.time_ns};
+	t->facts.source_number = KV_CLUSTER_NUMBER(next.id);
+	return 0;
 }
 
 /* The base is looked up after `next` is taken, so both belong to one history of the source. */
-static int begin(struct mirror *mi, struct msg *m)
+static int gather(struct stepping *t, struct msg *m)
 {
-	struct kv_follow self = describe(mi);
-	struct kv_site *s = &mi->site;
-	enum mirror_phase phase;
-	struct kv_snap next;
-	int err = kv_follower_snapshot(mi->source, &self, &next, m);
+	struct mirror *mi = t->mirror;
+	struct mirror_facts *f = &t->facts;
+	int err = mirror_is_under_way(&mi->site) ? find_next(t, m) : take_next(t, m);
 
-	if (err)
-		return msg_wrap(m, err, "cannot take a snapshot of the source");
-	err = return_to_base(mi, m);
-	if (err && err != ERR_STALE)
-		return err;
-	phase = err ? MIRROR_COMPARING : MIRROR_COPYING;
-	err = follow_number(mi, KV_CLUSTER_NUMBER(next.id), m);
-	if (err)
-		return err;
-	memcpy(s->source, kv_client_layout(mi->source)->cluster, sizeof(s->source));
-	s->next = (struct kv_site_step){next.id, next.time_ns};
-	s->phase = phase;
-	s->cursor_len = 0;
-	return kv_site_put(mi->standby, s, m);
-}
-
-/* A step that has been committed before is from old disk images. They may have keys of a later one. */
-static int resume(struct mirror *mi, struct msg *m)
-{
-	bool was_committed;
-	int err = ask_if_base(mi, mi->site.next, &was_committed, m);
-
-	if (!err && was_committed)
-		return msg_set(m, ERR_STALE, "the standby has gone back to old disk images");
-	return err ? err : mirror_find_step(mi->source, mi->site.next, m);
+	if (!err && !f->copied)
+		err = find_base(mi, &f->base, m);
+	if (!err)
+		err = kv_site_lacks(mi->standby, mi->site.latest_id, &f->lacks_latest, m);
+	f->number = mirror_number(mi);
+	f->went_back = mi->went_back;
+	return err;
 }
 
 /* ---- copying ---- */
@@ -251,7 +225,7 @@ static int advise_on_space(struct mirror *mi, int err, struct msg *m)
 	return err;
 }
 
-static int copy(struct mirror *mi, struct msg *m)
+static int copy_keys(struct mirror *mi, struct msg *m)
 {
 	const struct kv_site *s = &mi->site;
 	struct mirror_copy job = {.have = {mi->source, s->base.source_id, "source"},
@@ -270,19 +244,28 @@ static int copy(struct mirror *mi, struct msg *m)
 	return advise_on_space(mi, mirror_copy(&job, m), m);
 }
 
-/* If only the base is gone, the keys below the cursor stay right. */
-static int copy_or_compare(struct mirror *mi, struct msg *m)
+static int copy(struct stepping *t, enum mirror_phase phase, struct msg *m)
 {
-	int err = copy(mi, m);
+	struct mirror *mi = t->mirror;
+	struct kv_site *s = &mi->site;
+	int err = 0;
 
-	if (err != ERR_STALE || mi->site.phase != MIRROR_COPYING)
-		return err;
-	err = mirror_find_step(mi->source, mi->site.next, m);
-	if (err)
-		return err;
-	mi->site.phase = MIRROR_COMPARING;
-	err = kv_site_put(mi->standby, &mi->site, m);
-	return err ? err : copy(mi, m);
+	mi->step.resumed = !t->taken.source_id;
+	if (!mirror_is_under_way(s)) {
+		memcpy(s->source, kv_client_layout(mi->source)->cluster, sizeof(s->source));
+		s->source_number = t->facts.source_number;
+		s->next = t->taken;
+	}
+	if (s->phase != phase) {
+		mirror_enter(s, phase);
+		err = kv_site_put(mi->standby, s, m);
+	}
+	if (!err)
+		err = copy_keys(mi, m);
+	if (!err)
+		err = kv_site_copy_meta(mi->source, mi->standby, m);
+	t->facts.copied = !err;
+	return err;
 }
 
 /* ---- committing ---- */
@@ -306,9 +289,7 @@ static int commit(struct mirror *mi, const struct kv_site *theirs, struct msg *m
 	int err = ERR_EXISTS;
 
 	done.base = done.next;
-	done.next = (struct kv_site_step){0};
-	done.phase = MIRROR_IDLE;
-	done.cursor_len = 0;
+	mirror_enter(&done, MIRROR_IDLE);
 	done.final = is_final(mi, theirs, done.base);
 	clear_error(&done);
 	for (uint32_t nth = 1; err == ERR_EXISTS && nth <= KV_SNAPS_MAX; nth++) {
@@ -321,28 +302,22 @@ static int commit(struct mirror *mi, const struct kv_site *theirs, struct msg *m
 	return 0;
 }
 
+static int finish(struct stepping *t, struct msg *m)
+{
+	int err = 0;
+
+	if (t->theirs.state != KV_SITE_SOURCE) /* it may have been promoted meanwhile */
+		err = read_source(t->mirror, &t->theirs, m);
+	if (!err)
+		err = mirror_vouch(t->mirror, m);
+	return err ? err : commit(t->mirror, &t->theirs, m);
+}
+
 /* ---- the whole ---- */
 
-static int run_phases(struct mirror *mi, struct msg *m)
+static int refuse(struct msg *m)
 {
-	struct kv_site theirs, *s = &mi->site;
-	int err = read_source(mi, &theirs, m);
-
-	if (err)
-		return err;
-	mi->step.resumed = s->phase == MIRROR_COPYING || s->phase == MIRROR_COMPARING;
-	err = mi->step.resumed ? resume(mi, m) : begin(mi, m);
-	if (!err)
-		err = copy_or_compare(mi, m);
-	if (!err)
-		err = kv_site_copy_meta(mi->source, mi->standby, m);
-	if (!err) /* reads name only its id, which old disk images may have given out again */
-		err = mirror_find_step(mi->source, s->next, m);
-	if (!err && theirs.state != KV_SITE_SOURCE) /* it may have been promoted meanwhile */
-		err = read_source(mi, &theirs, m);
-	if (!err)
-		err = mirror_vouch(mi, m);
-	return err ? err : commit(mi, &theirs, m);
+	return msg_set(m, ERR_PERM, "this store is no standby any more");
 }
 
 static int take_over_standby(struct mirror *mi, struct msg *m)
@@ -351,51 +326,106 @@ static int take_over_standby(struct mirror *mi, struct msg *m)
 
 	if (!err && mi->site.state == KV_SITE_STANDBY)
 		err = mirror_take_over(mi, m);
-	if (!err && mi->site.state != KV_SITE_STANDBY)
-		return msg_set(m, ERR_PERM, "this store is no standby any more");
-	return err;
+	return err || mi->site.state == KV_SITE_STANDBY ? err : refuse(m);
 }
 
-/* ERR_STALE: the step is abandoned, and another one may succeed. */
-static int attempt(struct mirror *mi, struct msg *m)
+/* After this, nothing that the session has taken or copied counts. */
+static int start(struct stepping *t, struct msg *m)
 {
-	int err = take_over_standby(mi, m);
+	int err = take_over_standby(t->mirror, m);
+
+	t->taken = (struct kv_site_step){0};
+	t->facts.copied = false;
+	return err ? err : read_source(t->mirror, &t->theirs, m);
+}
+
+static int abandon(struct stepping *t, struct msg *m)
+{
+	int err = mirror_abandon(t->mirror, m);
+
+	return err ? err : start(t, m);
+}
+
+/* The source may have lost changes, so the latest step may be their only copy. It also gives out data
+ * versions again, which incremental backups of the standby would trust under the same cluster number. */
+static int distrust(struct stepping *t, struct msg *m)
+{
+	struct mirror *mi = t->mirror;
+	int err = kv_site_preserve(mi->standby, mi->site.latest_id, mi->step.kept, m);
 
 	if (err)
 		return err;
-	err = run_phases(mi, m);
-	if (err != ERR_STALE)
-		return err;
-	err = mirror_abandon(mi, m);
-	return err ? err : ERR_STALE;
+	mi->site.renumber = mi->site.number + 1;
+	mi->site.source_number = t->facts.source_number;
+	if (t->facts.base == MIRROR_BASE_FORGOTTEN)
+		mi->site.base.source_id = 0;
+	return mirror_abandon(mi, m);
+}
+
+/* ERR_STALE: a read has missed its snapshot, and no write is under way. */
+static int act(struct stepping *t, enum mirror_action action, struct msg *m)
+{
+	switch (action) {
+	case MIRROR_RENUMBER: return start(t, m);
+	case MIRROR_ABANDON: return abandon(t, m);
+	case MIRROR_DISTRUST: return distrust(t, m);
+	case MIRROR_UNDO: return mirror_undo(t->mirror, m);
+	case MIRROR_COPY: return copy(t, MIRROR_COPYING, m);
+	case MIRROR_COMPARE: return copy(t, MIRROR_COMPARING, m);
+	case MIRROR_COMMIT: return finish(t, m);
+	case MIRROR_WAIT: break;
+	}
+	return refuse(m);
+}
+
+/* The source's catalog may still list a snapshot that one of its groups lacks. So a read that has
+ * missed one counts as a fact: first against the base, and then against `next`. */
+static int run_session(struct mirror *mi, bool repairs, struct msg *m)
+{
+	struct stepping t = {.mirror = mi, .facts.repairs = repairs};
+	enum mirror_action action, missed = MIRROR_WAIT;
+	int err = start(&t, m);
+
+	for (uint32_t i = 0; !err && (err = gather(&t, m)) == 0; i++) {
+		if (i == ACTIONS_MAX)
+			return msg_set(m, ERR_STALE, "the snapshots of the mirror keep disappearing");
+		if (missed == MIRROR_COPY && mirror_has_had_step(&mi->site))
+			t.facts.base = MIRROR_BASE_DROPPED;
+		else if (missed == MIRROR_COPY || missed == MIRROR_COMPARE)
+			t.facts.lacks_next = true;
+		action = mirror_decide(&mi->site, &t.facts);
+		err = act(&t, action, m);
+		if (action == MIRROR_COMMIT)
+			break;
+		missed = err == ERR_STALE ? action : MIRROR_WAIT;
+		err = err == ERR_STALE ? 0 : err;
+	}
+	return err;
 }
 
 /* A new session goes on from what the record says. */
-static int attempt_and_redo(struct mirror *mi, struct msg *m)
+static int step(struct mirror *mi, bool repairs, struct msg *m)
 {
-	for (uint32_t redos = 0;; redos++) {
-		int err;
-
-		mi->must_redo = false;
-		err = attempt(mi, m);
-		if (!mi->must_redo || redos == REDOS)
-			return err;
-		mirror_close(mi);
-	}
-}
-
-int mirror_step(struct mirror *mi, struct msg *m)
-{
-	int err = ERR_STALE;
+	int err;
 
 	mi->step = (struct mirror_outcome){0};
-	for (uint32_t i = 0; err == ERR_STALE && i < ATTEMPTS; i++)
-		err = attempt_and_redo(mi, m);
+	for (uint32_t redos = 0;; redos++) {
+		mi->must_redo = false;
+		err = run_session(mi, repairs, m);
+		if (!mi->must_redo || redos == REDOS)
+			break;
+		mirror_close(mi);
+	}
 	if (err)
 		return err;
 	CHECK(mi->site.phase == MIRROR_IDLE && mi->site.latest_id != 0);
 	(void)report(mi, m); /* the next step reports its base again */
 	return 0;
+}
+
+int mirror_step(struct mirror *mi, struct msg *m)
+{
+	return step(mi, false, m);
 }
 
 /* Contents will change without a new data version, so the cluster number must rise. */
@@ -407,9 +437,5 @@ int mirror_repair(struct mirror *mi, struct msg *m)
 		return err;
 	mi->site.renumber = mi->site.number + 1;
 	err = mirror_abandon(mi, m);
-	mi->repairs = true;
-	if (!err)
-		err = mirror_step(mi, m);
-	mi->repairs = false;
-	return err;
+	return err ? err : step(mi, true, m);
 }

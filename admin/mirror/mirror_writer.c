@@ -9,11 +9,6 @@
 
 #define RENUMBER_NS (60 * NS_PER_S) /* for each request; a halting node flushes first */
 
-static uint32_t own_number(struct mirror *mi)
-{
-	return KV_CLUSTER_NUMBER(kv_client_layout(mi->standby)->version);
-}
-
 void mirror_close(struct mirror *mi)
 {
 	kv_client_close(mi->standby);
@@ -144,25 +139,22 @@ static int become_writer(struct mirror *mi, struct msg *m)
 
 int mirror_abandon(struct mirror *mi, struct msg *m)
 {
-	CHECK(mi->is_writer);
-	mi->site.phase = MIRROR_TORN;
-	mi->site.next = (struct kv_site_step){0};
-	mi->site.cursor_len = 0;
-	return kv_site_put(mi->standby, &mi->site, m);
-}
-
-/* A rescue may have set back any group, and also the record. Then the phase says nothing. */
-static int notice_rescue(struct mirror *mi, struct msg *m)
-{
 	int err;
 
-	if (mi->site.number == own_number(mi) && !mi->went_back)
-		return 0;
-	mi->site.number = own_number(mi);
-	err = mirror_abandon(mi, m);
+	CHECK(mi->is_writer);
+	mi->site.number = mirror_number(mi);
+	mirror_enter(&mi->site, MIRROR_TORN);
+	err = kv_site_put(mi->standby, &mi->site, m);
 	if (!err)
 		mi->went_back = false;
 	return err;
+}
+
+static int notice_rescue(struct mirror *mi, struct msg *m)
+{
+	const struct mirror_facts f = {.number = mirror_number(mi), .went_back = mi->went_back};
+
+	return mirror_doubts_phase(&mi->site, &f) ? mirror_abandon(mi, m) : 0;
 }
 
 /* A node draws this number at each start. */
@@ -195,14 +187,14 @@ int mirror_take_over(struct mirror *mi, struct msg *m)
 {
 	int err = mirror_connect(mi, m);
 
-	if (!err && kv_site_is_standby(&mi->site) && mi->site.renumber > own_number(mi)) {
+	if (!err && kv_site_is_standby(&mi->site) && mi->site.renumber > mirror_number(mi)) {
 		err = renumber(mi, mi->site.renumber, m);
 		if (!err)
 			err = read_site(mi, m);
 	}
 	if (!err)
 		err = take_record(mi, m);
-	if (!err && mi->site.renumber > own_number(mi))
+	if (!err && mi->site.renumber > mirror_number(mi))
 		err = msg_set(m, ERR_BUSY, "the cluster number has not risen yet; try again");
 	return err;
 }
@@ -212,7 +204,7 @@ int mirror_take_over_as_is(struct mirror *mi, struct msg *m)
 	int err = mirror_connect(mi, m);
 	struct msg unused = {""};
 
-	if (!err && mi->site.renumber > own_number(mi)) {
+	if (!err && mi->site.renumber > mirror_number(mi)) {
 		(void)renumber(mi, 0, &unused); /* a cut rise may have halted a minority */
 		err = read_site(mi, m);
 	}
@@ -267,7 +259,7 @@ int mirror_undo(struct mirror *mi, struct msg *m)
 		err = mirror_vouch(mi, m);
 	if (err)
 		return msg_wrap(m, err, "cannot undo half a step");
-	mi->site.phase = MIRROR_IDLE;
+	mirror_enter(&mi->site, MIRROR_IDLE);
 	return kv_site_put(mi->standby, &mi->site, m);
 }
 

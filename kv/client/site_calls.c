@@ -238,6 +238,27 @@ int kv_snap_find_id(struct kv_client *c, uint64_t id, struct kv_snap *out, struc
 	return err ? msg_set(m, err, "the snapshot of the mirror is deleted or broken") : 0;
 }
 
+static int survey_in_time(struct kv_client *c, struct snap_survey *s)
+{
+	uint64_t deadline_ns = kv__deadline(c), backoff = BACKOFF_NS_MIN;
+	int err;
+
+	while ((err = kv__snap_survey(c, s)) == ERR_TIMEOUT &&
+	       (err = kv__pause(c, &backoff, deadline_ns)) == 0)
+		kv__snap_survey_release(s);
+	return err;
+}
+
+int kv_site_lacks(struct kv_client *c, uint64_t id, bool *lacks, struct msg *m)
+{
+	struct snap_survey s = {0};
+	int err = id ? survey_in_time(c, &s) : 0;
+
+	*lacks = id == 0 || kv__snap_group_without(&s, id);
+	kv__snap_survey_release(&s);
+	return kv__site_explain(m, err);
+}
+
 static int make_manual(struct snap_edit *e, void *ctx)
 {
 	const struct kv_snap *s = ctx;

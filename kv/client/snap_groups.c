@@ -88,6 +88,14 @@ void kv__snap_survey_release(struct snap_survey *s)
 	*s = (struct snap_survey){0};
 }
 
+const struct snap_group *kv__snap_group_without(const struct snap_survey *s, uint64_t pin)
+{
+	for (const struct snap_group *g = s->groups; g != s->groups + s->count; g++)
+		if (!g->err && !g->pins.vacant && !tsm_pins_find(&g->pins, pin))
+			return g;
+	return NULL;
+}
+
 uint32_t kv__snap_culprit(const struct snap_survey *s)
 {
 	for (uint32_t i = 0; i < s->count; i++)

@@ -91,6 +91,7 @@ void kv__snap_survey_init(struct kv_client *c, struct snap_survey *s); /* withou
 int kv__snap_survey(struct kv_client *c, struct snap_survey *s);
 void kv__snap_survey_release(struct snap_survey *s);
 uint32_t kv__snap_culprit(const struct snap_survey *s); /* the first group with an error */
+const struct snap_group *kv__snap_group_without(const struct snap_survey *s, uint64_t pin);
 /* ERR_ABORTED: the survey lacks a group of the newest layout that an answer has named. */
 int kv__snap_check_births(const struct snap_survey *s, uint64_t deadline_ns);
 /* *stamp: of the reply; may be NULL. */

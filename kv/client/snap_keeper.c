@@ -134,14 +134,6 @@ static void collect_garbage(struct round *r)
 
 /* ---- what a rescue leaves ---- */
 
-static const struct snap_group *group_without(const struct round *r, uint64_t id)
-{
-	for (const struct snap_group *g = r->survey.groups; g < r->survey.groups + r->survey.count; g++)
-		if (!g->err && !g->pins.vacant && !tsm_pins_find(&g->pins, id))
-			return g;
-	return NULL;
-}
-
 struct found {
 	struct kv_snap snap;
 	uint64_t version; /* of the catalog that lacked it */
@@ -161,7 +153,7 @@ static int add_found(struct snap_edit *e, void *ctx)
 /* Meta may have lost the news that it was taken. Taking it again would give its name another moment. */
 static void settle(struct round *r, const struct kv_snap *s)
 {
-	const struct snap_group *lacks = group_without(r, s->id);
+	const struct snap_group *lacks = kv__snap_group_without(&r->survey, s->id);
 
 	if (lacks)
 		move_to(r, s, KV_SNAP_BROKEN, 0, lacks->id);
@@ -172,7 +164,7 @@ static void settle(struct round *r, const struct kv_snap *s)
 /* Meta has lost its record. It is a whole snapshot if every group has the pin. */
 static void adopt(struct round *r, const struct tsm_pin *p)
 {
-	const struct snap_group *lacks = group_without(r, p->id);
+	const struct snap_group *lacks = kv__snap_group_without(&r->survey, p->id);
 	struct found f = {.snap = {.id = p->id, .time_ns = p->stamp, .token = p->id},
 			  .version = r->list.version};
 
@@ -306,7 +298,8 @@ static void reconcile(struct round *r)
 	for (const struct kv_snap *s = r->list.items; s < r->list.items + r->list.count; s++) {
 		if (s->state == KV_SNAP_DROPPING && !r->survey_err)
 			(void)move(r, s, NULL);
-		else if (s->state == KV_SNAP_READY && (lacks = group_without(r, s->id)) != NULL)
+		else if (s->state == KV_SNAP_READY &&
+			 (lacks = kv__snap_group_without(&r->survey, s->id)) != NULL)
 			move_to(r, s, KV_SNAP_BROKEN, 0, lacks->id);
 		else if (s->state == KV_SNAP_PENDING && s->number < r->number)
 			settle(r, s);

@@ -29,8 +29,8 @@ trap 'exit 125' INT TERM
 mkdir -p "$work/ram/job"
 cp "$here/init.sh" "$work/ram/init"
 echo "BUILD=/build exec ${*@Q}" >"$work/ram/job/command"
-tar -cf "$work/ram/job/etc.tar" -C /etc --ignore-failed-read \
-	alternatives fuse.conf group ld.so.cache mke2fs.conf nsswitch.conf passwd ssl/openssl.cnf 2>/dev/null
+tar -cf "$work/ram/job/settings.tar" -C / --ignore-failed-read var/lib/dpkg/status \
+	etc/{alternatives,chromium.d,fonts,fuse.conf,group,ld.so.cache,mke2fs.conf,nsswitch.conf,os-release,passwd,ssl/openssl.cnf} 2>/dev/null
 cp "$kernel/initramfs" "$work/"
 (cd "$work/ram" && find . | cpio -o -H newc -R 0:0 --quiet) >>"$work/initramfs"
 truncate -s 32G "$work/disk"

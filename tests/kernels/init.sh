@@ -9,7 +9,7 @@ mkdir /new && mount -t tmpfs -o mode=755 root /new && cd /new || exit
 mkdir -p dev etc home mnt proc root run srv sys tmp var/log
 for dir in bin lib lib64 sbin; do ln -s usr/$dir $dir; done
 share usr usr && share tree tree && share build build || exit
-cp -a /job job && tar -xf job/etc.tar -C etc || exit
+cp -a /job job && tar -xf job/settings.tar || exit
 
 mount -t devtmpfs dev dev && mount -t proc proc proc && mount -t sysfs sys sys || exit
 mkdir dev/pts dev/shm && mount -t devpts pts dev/pts && mount -t tmpfs shm dev/shm || exit

@@ -60,6 +60,15 @@ static inline bool kv_site_is_standby(const struct kv_site *s)
 	return s->state == KV_SITE_STANDBY || s->state == KV_SITE_PROMOTING;
 }
 
+/* May all users enter @snap? A standby's recent steps stand for its live tree, so only the permissions
+ * of their files count. */
+static inline bool kv_site_shows(const struct kv_site *s, const struct kv_snap *snap)
+{
+	bool is_recent = snap->kind == KV_SNAP_STEP || (snap->id && snap->id == s->latest_id);
+
+	return snap->published || (kv_site_is_standby(s) && is_recent);
+}
+
 const char *kv_site_state_name(enum kv_site_state state);
 
 /* ---- the record: every role from a read-only mount on may read it, and admins change it ---- */
@@ -75,7 +84,8 @@ int kv_site_enforce(struct kv_client *c, const struct kv_site *s, struct msg *m)
 
 /* ---- on a standby ---- */
 
-/* Makes a standby of a store without a file system. It can be repeated. ERR_EXISTS: it has one. */
+/* Makes a standby of a store without a file system, and gives it a schedule if it has none. It can be
+ * repeated. ERR_EXISTS: it has a file system. */
 int kv_site_make_standby(struct kv_client *c, struct msg *m);
 /* Makes this client's session the only writer, closes the last writer's, and reads the record.
  * Call it again after the session has changed. A replaced writer gets ERR_SESSION or ERR_READ_ONLY
@@ -98,7 +108,10 @@ int kv_site_find_latest(struct kv_client *c, bool keeps, struct kv_snap *out, st
 int kv_snap_find_id(struct kv_client *c, uint64_t id, struct kv_snap *out, struct msg *m);
 /* Does some group lack the snapshot @id, which may be 0? The catalog learns of that only later. */
 int kv_site_lacks(struct kv_client *c, uint64_t id, bool *lacks, struct msg *m);
-/* Makes the step @id a manual snapshot, which never expires. If it is gone, @name stays as it is. */
+/* Makes @snap a private, manual snapshot, which never expires. @name may be its present one.
+ * ERR_INVAL (the name), ERR_EXISTS, ERR_NOT_FOUND. */
+int kv_site_keep(struct kv_client *c, const struct kv_snap *snap, const char *name, struct msg *m);
+/* The same for @id, under its present name, which @name gets. If it is gone, @name stays as it is. */
 int kv_site_preserve(struct kv_client *c, uint64_t id, char name[KV_SNAP_NAME_MAX + 1], struct msg *m);
 
 /* ---- on a source: for the roles mirror and admin ---- */

@@ -72,10 +72,12 @@ struct kv_snaps {
 	uint64_t loose_bytes;	/* see kv_snaps_measure */
 	uint64_t backup_ns;	/* see kv_snaps_record_backup; 0: none */
 	uint64_t latest_id;	/* of a standby's last step (site.h); else 0 */
+	bool has_steps;		/* it is a standby, or is promoted and awaits a fail-back */
 };
 
 /* ---- reading the catalog; an older store has an empty one ---- */
 
+/* Sets `published` as kv_site_shows says. */
 int kv_snaps_list(struct kv_client *c, struct kv_snaps *out, struct msg *m);
 void kv_snaps_release(struct kv_snaps *s);
 /* Asks each group. `bytes` becomes what this snapshot has of data that was replaced or deleted before

@@ -7,6 +7,8 @@
 #define SEAL_WAIT_NS NS_PER_S
 #define SEAL_POLL_NS (20 * NS_PER_MS)
 #define NODE_WAIT_NS (2 * NS_PER_S) /* then another node may lead */
+#define HOURLY_STEPS 24u	    /* that a new standby keeps */
+#define DAILY_STEPS  7u
 
 /* ---- seals ---- */
 
@@ -40,7 +42,6 @@ int kv__site_seal(struct kv_client *c, const struct kv_site *s, uint64_t *newest
 
 	k.command.id = s->generation * TSM_SEAL_MODES + kv__site_seal_mode(s);
 	kv__snap_survey_init(c, &k.survey);
-	k.survey.patient = true;
 	if (s->state == KV_SITE_DEMOTING && kv__snap_drain_claims(&k.survey) == ERR_WOULD_BLOCK)
 		err = ERR_WOULD_BLOCK;
 	if (!err)
@@ -91,6 +92,17 @@ static int check_blank(struct kv_client *c, struct msg *m)
 		       "the store has a file system of its own; only a new store can become a standby");
 }
 
+static int add_schedule(struct snap_edit *e, void *ctx)
+{
+	(void)ctx;
+	if (kv_snap_schedule_total(e->head.schedule) > 0)
+		return SNAP_UNCHANGED;
+	e->head.schedule.hourly = HOURLY_STEPS;
+	e->head.schedule.daily = DAILY_STEPS;
+	return 0;
+}
+
+/* The schedule comes second, because a source would take its snapshots at once. */
 int kv_site_make_standby(struct kv_client *c, struct msg *m)
 {
 	struct kv_site s;
@@ -102,6 +114,8 @@ int kv_site_make_standby(struct kv_client *c, struct msg *m)
 		if (!err)
 			err = kv_site_put(c, &s, m);
 	}
+	if (!err && !s.writer && !s.since_ns)
+		err = kv__site_explain(m, kv__snap_edit(c, "", kv__deadline(c), add_schedule, NULL));
 	return err ? err : enforce_in_time(c, &s, m);
 }
 
@@ -259,14 +273,40 @@ int kv_site_lacks(struct kv_client *c, uint64_t id, bool *lacks, struct msg *m)
 	return kv__site_explain(m, err);
 }
 
+struct keeping {
+	struct kv_client *c;
+	const struct kv_snap *snap;
+	const char *name;
+};
+
 static int make_manual(struct snap_edit *e, void *ctx)
 {
-	const struct kv_snap *s = ctx;
+	const struct keeping *k = ctx;
+	struct snap_edit named;
+	int err = kv__snap_get(k->c, k->name, kv__deadline(k->c), &named);
 
-	if (!e->exists || e->snap.token != s->token)
+	if (err || (named.exists && named.snap.token != k->snap->token))
+		return err ? err : ERR_EXISTS;
+	if (named.exists && named.snap.kind == KV_SNAP_MANUAL && named.snap.state == KV_SNAP_READY)
+		return SNAP_UNCHANGED;
+	if (!e->exists || e->snap.token != k->snap->token || e->snap.state != KV_SNAP_READY)
 		return ERR_NOT_FOUND;
+	memcpy(e->snap.name, named.snap.name, sizeof(e->snap.name));
 	e->snap.kind = KV_SNAP_MANUAL;
+	e->snap.owner = 0;
+	e->snap.published = false;
 	return 0;
+}
+
+int kv_site_keep(struct kv_client *c, const struct kv_snap *snap, const char *name, struct msg *m)
+{
+	struct keeping k = {c, snap, name};
+	int err = kv__snap_check_name(name, m);
+
+	if (err)
+		return err;
+	err = kv__snap_edit(c, snap->name, kv__deadline(c), make_manual, &k);
+	return kv__snap_explain(m, err, err == ERR_EXISTS ? name : snap->name);
 }
 
 int kv_site_preserve(struct kv_client *c, uint64_t id, char name[KV_SNAP_NAME_MAX + 1], struct msg *m)
@@ -275,7 +315,7 @@ int kv_site_preserve(struct kv_client *c, uint64_t id, char name[KV_SNAP_NAME_MA
 	int err = kv_snap_find_id(c, id, &s, m);
 
 	if (!err)
-		err = kv__site_explain(m, kv__snap_edit(c, s.name, kv__deadline(c), make_manual, &s));
+		err = kv_site_keep(c, &s, s.name, m);
 	if (!err)
 		memcpy(name, s.name, sizeof(s.name));
 	return err == ERR_NOT_FOUND ? 0 : err;

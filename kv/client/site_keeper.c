@@ -1,5 +1,6 @@
 /* What meta's leader does for mirrors (docs/internals/sites.md), in the rounds of snap_keeper.c. */
 #include "base/timeouts.h"
+#include "base/u64.h"
 #include "kv/client/site_internal.h"
 
 #define STEPS_MAX	   1000u /* older ones expire early */
@@ -133,21 +134,31 @@ static struct kv_follower *follower_of(const struct site_round *r, const struct 
 
 struct newer_steps {
 	uint32_t count;
-	uint64_t time_ns; /* of the oldest */
+	uint64_t oldest_ns, newest_ns;
 };
 
-/* A step ages only once it has a successor, so it outlasts the end of a long outage. */
+/* After a promotion, the former source makes the steps. 0: it has finished none after @s. */
+static uint64_t last_step_back_ns(const struct site_round *r, const struct kv_snap *s)
+{
+	const struct kv_followers *l = &r->sites->followers;
+	uint64_t time_ns = 0;
+
+	for (const struct kv_follower *f = l->items; f < l->items + l->count; f++)
+		if (memcmp(f->store, r->sites->own.source, sizeof(f->store)) == 0 && f->base_id > s->id)
+			time_ns = u64_max(time_ns, f->base_time_ns);
+	return time_ns;
+}
+
+/* A step ages only once it has a successor, so it outlasts the end of a long outage. And only newer
+ * steps tell the time, so all steps stay once the operator has stopped the mirror. */
 static bool has_expired(const struct site_round *r, const struct kv_snap *s, struct newer_steps newer)
 {
-	uint64_t since_ns = newer.count ? newer.time_ns : s->time_ns;
-	uint64_t now_ns = env_wall_ns(r->c->cfg.env);
+	uint64_t since_ns = newer.count ? newer.oldest_ns : s->time_ns;
+	uint64_t now_ns = u64_max(newer.newest_ns, last_step_back_ns(r, s));
 
 	if (s->kind == KV_SNAP_BASE)
 		return follower_of(r, s) == NULL;
-	if (s->kind != KV_SNAP_STEP)
-		return false;
-	/* Without a latest step, an older one may be the only whole state of a standby. */
-	if (newer.count == 0 && kv_site_is_standby(&r->sites->own))
+	if (s->kind != KV_SNAP_STEP || now_ns == 0)
 		return false;
 	return newer.count >= STEPS_MAX ||
 	       (now_ns >= since_ns && now_ns - since_ns >= r->sites->own.keep_ns);
@@ -199,7 +210,8 @@ static bool keep_snapshots(struct site_round *r)
 		now.state = next_state(r, s, newer);
 		if (s->state == KV_SNAP_READY &&
 		    (s->kind == KV_SNAP_STEP || s->id == r->sites->own.latest_id))
-			newer = (struct newer_steps){newer.count + 1, s->time_ns};
+			newer = (struct newer_steps){newer.count + 1, s->time_ns,
+						     newer.count ? newer.newest_ns : s->time_ns};
 		if (now.state == s->state && !why)
 			continue;
 		err = why ? fail(r, s, why) : kv__snap_move(r->c, s, &now);

@@ -19,7 +19,17 @@ bool kv__snap_name_is_valid(const char *name)
 	return len > 0 && len <= KV_SNAP_NAME_MAX && name[0] != '.' && name[0] != '-';
 }
 
-static int explain(struct msg *m, int err, const char *name)
+int kv__snap_check_name(const char *name, struct msg *m)
+{
+	if (kv__snap_name_is_valid(name))
+		return 0;
+	return msg_set(m, ERR_INVAL,
+		       "\"%s\" cannot name a snapshot: use 1 to %u letters, digits and %s, and "
+		       "do not begin with . or -",
+		       name, KV_SNAP_NAME_MAX, NAME_SYMBOLS);
+}
+
+int kv__snap_explain(struct msg *m, int err, const char *name)
 {
 	switch (err) {
 	case 0:
@@ -61,8 +71,11 @@ int kv_snaps_list(struct kv_client *c, struct kv_snaps *out, struct msg *m)
 	int err = kv__snaps_read(c, kv__deadline(c), out, &head, &sites);
 
 	if (err)
-		return explain(m, err, "");
+		return kv__snap_explain(m, err, "");
+	out->has_steps = kv_site_is_standby(&sites.own) || sites.own.latest_id;
 	out->latest_id = kv_site_is_standby(&sites.own) ? sites.own.latest_id : 0;
+	for (uint32_t i = 0; i < out->count; i++)
+		out->items[i].published = kv_site_shows(&sites.own, &out->items[i]);
 	kv_followers_release(&sites.followers);
 	return 0;
 }
@@ -112,7 +125,7 @@ int kv_snap_find(struct kv_client *c, const char *name, struct kv_snap *out, str
 		err = check_readable(&e);
 	if (!err)
 		*out = e.snap;
-	return err == ERR_STALE ? explain_broken(m, name) : explain(m, err, name);
+	return err == ERR_STALE ? explain_broken(m, name) : kv__snap_explain(m, err, name);
 }
 
 /* ---- waiting ---- */
@@ -171,6 +184,7 @@ int kv__snap_discard(struct kv_client *c, const struct kv_snap *s)
 struct removal {
 	struct kv_client *c;
 	bool forced;
+	bool is_last_copy; /* it is the latest step of a standby, and whole */
 	struct kv_snap snap;
 };
 
@@ -178,12 +192,15 @@ static int mark_unless_needed(struct snap_edit *e, void *ctx)
 {
 	struct removal *r = ctx;
 	struct kv_sites sites;
-	bool is_base = e->snap.kind == KV_SNAP_BASE && e->snap.state == KV_SNAP_READY;
+	bool is_ready = e->snap.state == KV_SNAP_READY;
+	bool is_base = e->snap.kind == KV_SNAP_BASE && is_ready;
 	int err = mark_dropping(e, &r->snap);
 
 	if (err || e->snap.kind == KV_SNAP_TEMPORARY)
 		return err;
 	err = kv__sites_read(r->c, &sites);
+	r->is_last_copy = is_ready && kv_site_is_standby(&sites.own) &&
+			  sites.own.latest_id == e->snap.id;
 	if (!err && (is_base || kv__sites_need(&sites, &e->snap)))
 		err = r->forced ? kv__sites_give_up(r->c, &sites, e->snap.id) : ERR_PERM;
 	kv_followers_release(&sites.followers);
@@ -197,8 +214,13 @@ static int drop(struct kv_client *c, const char *name, bool forced, struct msg *
 			  ? kv__snap_edit(c, name, kv__deadline(c), mark_unless_needed, &r)
 			  : ERR_NOT_FOUND;
 
+	if (err == ERR_PERM && r.is_last_copy)
+		return msg_set(m, err,
+			       "the mirror needs snapshot \"%s\": it is the last whole step, and may be "
+			       "the only copy of your files",
+			       name);
 	if (err)
-		return explain(m, err, name);
+		return kv__snap_explain(m, err, name);
 	err = await(c, &r.snap, DROP_NS, NULL);
 	if (!err) /* the keeper has taken the removal back */
 		err = ERR_PERM;
@@ -207,7 +229,7 @@ static int drop(struct kv_client *c, const char *name, bool forced, struct msg *
 			       "a group does not answer (see `paxfs health`); the store finishes "
 			       "removing \"%s\" when it does",
 			       name);
-	return explain(m, err == ERR_NOT_FOUND ? 0 : err, name);
+	return kv__snap_explain(m, err == ERR_NOT_FOUND ? 0 : err, name);
 }
 
 int kv_snap_drop(struct kv_client *c, const char *name, struct msg *m)
@@ -285,7 +307,7 @@ static int await_ready(struct kv_client *c, struct kv_snap *s, const struct kv_s
 	if (err == ERR_WOULD_BLOCK)
 		s->err = err;
 	else if (err)
-		return explain(m, err, s->name);
+		return kv__snap_explain(m, err, s->name);
 	if (err || s->state == KV_SNAP_FAILED)
 		return explain_failure(m, s);
 	return s->state == KV_SNAP_BROKEN ? explain_broken(m, s->name) : 0;
@@ -298,7 +320,7 @@ int kv__snap_take(struct kv_client *c, struct kv_snap *s, const struct kv_snap_r
 
 	s->time_ns = env_wall_ns(c->cfg.env);
 	s->token = env_random(c->cfg.env) | 1;
-	err = explain(m, wish(c, s), s->name);
+	err = kv__snap_explain(m, wish(c, s), s->name);
 	if (!err)
 		err = await_ready(c, s, q, m);
 	if (!err)
@@ -314,11 +336,8 @@ int kv_snap_create(struct kv_client *c, const struct kv_snap_request *q, struct 
 	struct kv_snap s = {0};
 	int err;
 
-	if (!kv__snap_name_is_valid(q->name))
-		return msg_set(m, ERR_INVAL,
-			       "\"%s\" cannot name a snapshot: use 1 to %u letters, digits and %s, and "
-			       "do not begin with . or -",
-			       q->name, KV_SNAP_NAME_MAX, NAME_SYMBOLS);
+	if (kv__snap_check_name(q->name, m) != 0)
+		return ERR_INVAL;
 	memcpy(s.name, q->name, strlen(q->name));
 	err = check_level(c);
 	if (!err && q->temporary) {
@@ -327,7 +346,7 @@ int kv_snap_create(struct kv_client *c, const struct kv_snap_request *q, struct 
 		s.owner = c->id;
 	}
 	if (err)
-		return explain(m, err, s.name);
+		return kv__snap_explain(m, err, s.name);
 	err = kv__snap_take(c, &s, q, m);
 	if (!err)
 		*out = s;
@@ -359,7 +378,7 @@ int kv_snaps_record_backup(struct kv_client *c, uint64_t time_ns, struct msg *m)
 {
 	struct backup b = {c, time_ns};
 
-	return explain(m, kv__snap_edit(c, "", kv__deadline(c), set_backup, &b), "");
+	return kv__snap_explain(m, kv__snap_edit(c, "", kv__deadline(c), set_backup, &b), "");
 }
 
 /* ---- settings ---- */
@@ -378,7 +397,7 @@ int kv_snap_publish(struct kv_client *c, const char *name, bool published, struc
 			  ? kv__snap_edit(c, name, kv__deadline(c), set_published, &published)
 			  : ERR_NOT_FOUND;
 
-	return err == ERR_STALE ? explain_broken(m, name) : explain(m, err, name);
+	return err == ERR_STALE ? explain_broken(m, name) : kv__snap_explain(m, err, name);
 }
 
 static bool needs_annex(struct kv_snap_schedule s)
@@ -412,5 +431,5 @@ int kv_snaps_schedule(struct kv_client *c, struct kv_snap_schedule s, struct msg
 		err = check_annex_level(c);
 	if (!err)
 		err = kv__snap_edit(c, "", kv__deadline(c), set_schedule, &s);
-	return explain(m, err, "");
+	return kv__snap_explain(m, err, "");
 }

@@ -301,8 +301,10 @@ static int store(struct kv_client *c, const struct snap_edit *was, const struct 
 	txn_if_version(&q.m, key_of(&q.key, "", ""), e->version);
 	require(&q.m, buf_slice(&q.key), e->version != 0, head_encode(&q.other, &was->head));
 	txn_put_always(&q.m, buf_slice(&q.key), head_encode(&q.other, &e->head));
-	require(&q.m, key_of(&q.key, "/", e->snap.name), was->exists,
+	require(&q.m, key_of(&q.key, "/", was->snap.name), was->exists,
 		record_encode(&q.other, &was->snap));
+	if (strcmp(was->snap.name, e->snap.name) != 0)
+		txn_delete(&q.m, buf_slice(&q.key));
 	if (!slice_eq(annex_encode(&q.key, &was->head), annex_encode(&q.other, &e->head)))
 		txn_put(&q.m, key_of(&q.key, ANNEX, ""), buf_slice(&q.other));
 	if (e->site)

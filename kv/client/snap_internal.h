@@ -20,6 +20,8 @@ _Static_assert(SNAP_RECORDS_MAX < TSM_PINS_MAX, "a group takes them all");
 /* ---- snap_calls.c ---- */
 
 bool kv__snap_name_is_valid(const char *name);
+int kv__snap_check_name(const char *name, struct msg *m); /* ERR_INVAL */
+int kv__snap_explain(struct msg *m, int err, const char *name);
 /* As kv_snap_create, for @s with its name, kind and owner. */
 int kv__snap_take(struct kv_client *c, struct kv_snap *s, const struct kv_snap_request *q,
 		  struct msg *m);
@@ -46,7 +48,7 @@ struct snap_head { /* each change of the catalog rewrites it */
 struct snap_edit {
 	struct snap_head head;
 	uint64_t version;
-	struct kv_snap snap; /* has its name in any case */
+	struct kv_snap snap; /* has its name in any case; an edit may give it a free one */
 	bool exists;
 	uint64_t new_backup_ns; /* 0: the recorded time stays */
 	const struct kv_site *site; /* not NULL: the same request stores it */

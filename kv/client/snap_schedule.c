@@ -110,6 +110,15 @@ static enum kv_snap_state next_state(const struct series *s, const struct kv_sna
 	return x->state;
 }
 
+/* With a long interval, each step has a scheduled kind. It must still last for `keep_ns`. */
+static bool is_young_step(const struct kv_snaps *l, uint32_t i, const struct kv_site *own)
+{
+	for (uint32_t k = i + 1; own->latest_id && k < l->count && k - i < SNAP_SCHEDULED_MAX; k++)
+		if (l->items[k].id == own->latest_id)
+			return l->items[k].time_ns - l->items[i + 1].time_ns < own->keep_ns;
+	return false;
+}
+
 static void follow(struct series *s, const struct kv_snaps *l, const struct snap_head *head,
 		   const struct kv_sites *sites)
 {
@@ -123,7 +132,7 @@ static void follow(struct series *s, const struct kv_snaps *l, const struct snap
 
 		if (now.kind != s->kind)
 			continue;
-		if (!kv__sites_need(sites, &now))
+		if (!kv__sites_need(sites, &now) && !is_young_step(l, i, &sites->own))
 			now.state = next_state(s, &now, to_keep(s, head), newer);
 		newer += now.state == KV_SNAP_READY;
 		if (now.state != l->items[i].state)

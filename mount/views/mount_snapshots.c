@@ -109,8 +109,7 @@ static void prepare_export(struct kv_snaps *list)
 	}
 }
 
-/* Fills @keys for the new ones. A temporary snapshot is no finished step. Recent steps stand for the
- * live tree, so only the permissions of their files count. */
+/* Fills @keys for the new ones. A temporary snapshot is no finished step. */
 static int prepare_steps(struct mount *mt, struct kv_snaps *list, struct step_key *keys)
 {
 	for (struct kv_snap *k = list->items; k != list->items + list->count; k++) {
@@ -119,7 +118,7 @@ static int prepare_steps(struct mount *mt, struct kv_snaps *list, struct step_ke
 		struct fs_backend b;
 		int err;
 
-		k->published |= k->kind == KV_SNAP_STEP || k->id == list->latest_id;
+		k->published |= k->kind == KV_SNAP_STEP; /* their readers outlast a promotion */
 		if (k->kind == KV_SNAP_TEMPORARY || strcmp(k->name, SNAPSHOT_LATEST) == 0 ||
 		    (mt->cfg->options->exported && !k->published))
 			k->state = KV_SNAP_PENDING;

@@ -5,7 +5,10 @@
 
 step_has() { step -o json | tee /dev/stderr | jq -es "$1"; } # step_has JQ-CONDITION: of the list of its steps
 
-test_start() { sites_up; }
+test_start() {
+	sites_up
+	at b snapshot schedule --hourly 0 --daily 0
+}
 
 test_refusals() {
 	refuses 2 'no source yet' at b mirror follow --once

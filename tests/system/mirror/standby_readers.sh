@@ -15,8 +15,9 @@ test_start() {
 	mkdir -p "$T/b/data" "$T/exported"
 	mount -t tmpfs -o size=1G paxfs-test "$T/b/data"
 	sites_up 1
+	at b snapshot schedule --hourly 0 --daily 0
 	random_file "$A/file" 16M
-	step --keep 1s
+	step --keep 0s
 }
 test_a_full_standby_drops_the_step_of_a_stalled_backup() {
 	local held unheld backup

@@ -28,7 +28,12 @@ static int write_as(uint64_t session)
 
 static void become_writer(void)
 {
+	bool loses = loses_answers;
+
 	CHECK_OK(kv_site_make_standby(k.client, &m));
+	loses_answers = false;
+	CHECK_OK(kv_snaps_schedule(k.client, (struct kv_snap_schedule){0}, &m));
+	loses_answers = loses;
 	CHECK_OK(kv_site_take_over(k.client, &site, &m));
 	site.keep_ns = HOUR_NS;
 }
@@ -136,14 +141,51 @@ STORY(steps_expire_unless_latest_scheduled_or_read)
 	commit("last");
 	check_catalog("daily=r plain=r read=r last=r");
 	k.wall_ahead_ns += 24 * HOUR_NS;
-	check_catalog("daily=r read=r last=r");
-	kv_client_close(reader);
-	check_catalog("daily=r last=r");
+	check_catalog("daily=r plain=r read=r last=r"); /* no newer step has finished */
 	CHECK_ERR(kv_snap_drop(k.client, "last", &m), ERR_PERM);
+	CHECK_TRUE(!strstr(m.text, "--force"));
 	commit("tomorrow");
+	check_catalog("read=r last=r tomorrow=r");
+	kv_client_close(reader);
 	check_catalog("last=r tomorrow=r");
+	commit("next");
 	k.wall_ahead_ns += HOUR_NS;
-	check_catalog("tomorrow=r");
+	commit("later");
+	check_catalog("tomorrow=r next=r later=r");
+	enter(KV_SITE_SOURCE);
+	k.wall_ahead_ns += 2 * HOUR_NS;
+	check_catalog("tomorrow=r next=r later=r");
+}
+
+STORY(a_scheduled_step_lasts_as_long_as_a_plain_one)
+{
+	become_writer();
+	site.keep_ns = 36 * HOUR_NS;
+	CHECK_OK(kv_snaps_schedule(k.client, (struct kv_snap_schedule){.daily = 1}, &m));
+	for (char name[] = "a"; name[0] <= 'd'; name[0]++) {
+		k.wall_ahead_ns += 24 * HOUR_NS;
+		commit(name);
+	}
+	check_catalog("b=r c=r d=r");
+}
+
+STORY(a_kept_step_has_its_new_name_and_stays)
+{
+	struct kv_snap s;
+
+	loses_answers = true;
+	become_writer();
+	commit("one");
+	commit("two");
+	CHECK_OK(kv_snap_find(k.client, "one", &s, &m));
+	CHECK_ERR(kv_site_keep(k.client, &s, "two", &m), ERR_EXISTS);
+	CHECK_ERR(kv_site_keep(k.client, &s, "a/b", &m), ERR_INVAL);
+	CHECK_OK(kv_site_keep(k.client, &s, "good", &m));
+	CHECK_ERR(kv_site_keep(k.client, &s, "twice", &m), ERR_NOT_FOUND);
+	site.keep_ns = 0;
+	commit("three");
+	check_catalog("good=r three=r");
+	CHECK_TRUE(exists(s.id) && pins_of(1) == 2);
 }
 
 STORY(a_rescue_neither_opens_a_standby_nor_undoes_a_promotion)
@@ -304,10 +346,14 @@ STORY(changes_settle_only_when_claims_have_ended)
 
 STORY(no_group_is_sealed_before_all_claims_end)
 {
+	unsigned wanted = 0;
+
 	site = (struct kv_site){0};
 	CHECK_OK(claim(&silent, false));
 	enter(KV_SITE_DEMOTING);
 	CHECK_ERR(kv_site_enforce(k.client, &site, &m), ERR_WOULD_BLOCK);
+	CHECK_OK(kv_client_claims(k.client, 1, count_wanted, &wanted));
+	CHECK_U64_EQ(wanted, 1); /* so a dead holder gets no deferral */
 	CHECK_OK(write_as(0));
 	CHECK_OK(claim(&silent, true));
 	CHECK_OK(kv_site_enforce(k.client, &site, &m));
@@ -412,6 +458,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(only_the_last_writer_writes_and_commits),
 	CHECK_TEST(a_commit_needs_the_version_of_the_record),
 	CHECK_TEST(steps_expire_unless_latest_scheduled_or_read),
+	CHECK_TEST(a_scheduled_step_lasts_as_long_as_a_plain_one),
+	CHECK_TEST(a_kept_step_has_its_new_name_and_stays),
 	CHECK_TEST(a_rescue_neither_opens_a_standby_nor_undoes_a_promotion),
 	CHECK_TEST(the_last_step_waits_for_the_former_source),
 	CHECK_TEST(a_base_stays_until_the_next_or_by_force),

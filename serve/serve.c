@@ -1,4 +1,5 @@
 /* The seats of file calls: who gets one, and for how long (README.md). */
+#include "kv/site.h"
 #include "kv/wire.h"
 #include "net/net.h"
 #include "serve/serve_internal.h"
@@ -132,12 +133,15 @@ static int run_at_snapshot(struct serve_seat *seat, struct fs_answer *a)
 	struct serve *s = seat->serve;
 	struct fs_backend backend;
 	struct kv_pinned pinned;
+	struct kv_site site = {0};
 	struct kv_snap snap;
 	struct fs *fs = NULL;
 	struct msg m;
 	int err = kv_snap_find(s->client, seat->request.snapshot, &snap, &m);
 
-	if (err == ERR_NOT_FOUND || err == ERR_INVAL || (!err && !snap.published))
+	if (!err && !snap.published)
+		err = kv_site_get(s->client, &site, &m);
+	if (err == ERR_NOT_FOUND || err == ERR_INVAL || (!err && !kv_site_shows(&site, &snap)))
 		return ERR_STALE;
 	if (err)
 		return err;
@@ -150,13 +154,20 @@ static int run_at_snapshot(struct serve_seat *seat, struct fs_answer *a)
 	return err;
 }
 
+static int run_live(struct serve_seat *seat, struct fs_answer *a)
+{
+	struct serve *s = seat->serve;
+	struct msg m;
+	int err = serve__store_open_tree(s, &m);
+
+	return err ? err : fs_call_run_as(s->fs, &seat->user.fs, &seat->request.call, a);
+}
+
 static void run_call(struct serve_seat *seat)
 {
 	struct serve *s = seat->serve;
 	struct fs_answer a = {.ino = 0};
-	int err = seat->request.snapshot[0]
-			  ? run_at_snapshot(seat, &a)
-			  : fs_call_run_as(s->fs, &seat->user.fs, &seat->request.call, &a);
+	int err = seat->request.snapshot[0] ? run_at_snapshot(seat, &a) : run_live(seat, &a);
 
 	if (!err && seat->request.call.verb == FS_WHERE)
 		a.leader = kv_client_leader(s->client, a.inode_group);

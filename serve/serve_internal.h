@@ -61,6 +61,7 @@ struct serve {
 
 	enum serve_store_state state;
 	uint64_t state_ns;    /* since when */
+	bool opens_tree;
 	struct fiber_cond state_changed;
 	struct fiber *keeper; /* opens and closes what follows */
 	struct kv_client *client;
@@ -82,6 +83,8 @@ int serve__user_of(const struct net_who *who, const struct kv_export *export,
 /* ---- serve_store.c ---- */
 
 int serve__store_await(struct serve *s); /* from a seat's fiber; ERR_NOT_READY */
+/* Sets `fs`, which an open store lacks only if it was a standby. ERR_READ_ONLY: it still is one. */
+int serve__store_open_tree(struct serve *s, struct msg *m);
 void serve__store_tick(struct serve *s);
 
 #endif

@@ -22,6 +22,24 @@ static void enter(struct serve *s, enum serve_store_state state)
 	fiber_cond_broadcast(&s->state_changed);
 }
 
+/* One at a time, because a client tells only one file system of its sessions. */
+int serve__store_open_tree(struct serve *s, struct msg *m)
+{
+	struct fs_backend backend;
+	int err = 0;
+
+	while (!err && s->opens_tree)
+		err = fiber_cond_wait(&s->state_changed, FIBER_NO_DEADLINE);
+	if (err || s->fs)
+		return err;
+	s->opens_tree = true;
+	fs_backend_kv(&backend, s->client, s->env, loop_fibers(s->loop));
+	err = fs_open(&backend, &(struct fs_options){0}, &s->fs, m);
+	s->opens_tree = false;
+	fiber_cond_broadcast(&s->state_changed);
+	return err;
+}
+
 static int open_store(struct serve *s, struct kv_transport *transport, struct msg *m)
 {
 	struct kv_client_config cfg = {.endpoints = kv_node_address(s->node),
@@ -31,7 +49,6 @@ static int open_store(struct serve *s, struct kv_transport *transport, struct ms
 				       .timeout_ns = REQUEST_NS,
 				       .connect_timeout_ns = OPEN_NS,
 				       .name = "file calls of users"};
-	struct fs_backend backend;
 	int err;
 
 	kv_transport_net_guard(transport, kv_node_guard(s->node));
@@ -40,8 +57,8 @@ static int open_store(struct serve *s, struct kv_transport *transport, struct ms
 	if (err)
 		return err;
 	s->cluster_number = cluster_number(s);
-	fs_backend_kv(&backend, s->client, s->env, cfg.fibers);
-	return fs_open(&backend, &(struct fs_options){0}, &s->fs, m);
+	err = serve__store_open_tree(s, m);
+	return err == ERR_READ_ONLY ? 0 : err;
 }
 
 static void keeper_main(void *arg)

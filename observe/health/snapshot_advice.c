@@ -10,6 +10,7 @@
 #define WORTH_BYTES (16u << 20) /* freeing less does not help: the user must delete files, too */
 #define MORE_SIZE   sizeof(" and 4000 more")
 #define ONLY_SPARED "; snapshots of a mirror keep deleted data: see `paxfs snapshot ls`"
+#define ADD_SPACE   "; add space: each state of the mirror may be the last good one"
 
 bool snapshot_is_only_copy(const struct kv_snap *s)
 {
@@ -25,6 +26,8 @@ static bool is_spared(const struct kv_snaps *all, const struct kv_snap *s)
 {
 	bool is_latest = s->kind == KV_SNAP_STEP;
 
+	if (all->has_steps)
+		return s->id == all->latest_id;
 	for (const struct kv_snap *t = s + 1; is_latest && t < all->items + all->count; t++)
 		is_latest = t->kind != KV_SNAP_STEP;
 	return is_latest || s->kind == KV_SNAP_BASE || snapshot_is_only_copy(s);
@@ -118,6 +121,11 @@ void snapshot_advice_add(struct kv_snaps *all, const char *endpoints, struct msg
 	bool spares = false;
 	uint64_t held = keep_holders(all, &spares);
 
+	if (all->has_steps) {
+		name_largest(all, strlen(ADD_SPACE), m);
+		msg_add(m, ADD_SPACE);
+		return;
+	}
 	if (all->count == 0 && spares && fits(m, strlen(ONLY_SPARED)))
 		msg_add(m, ONLY_SPARED);
 	if (all->count == 0)

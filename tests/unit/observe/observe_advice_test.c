@@ -68,6 +68,16 @@ static void those_of_a_mirror_are_spared(void)
 	CHECK_CONTAINS(m.text, "see `paxfs snapshot ls`");
 }
 
+static void a_standby_gets_names_but_no_command(void)
+{
+	take((unsigned[]){20, 50, 99}, 3);
+	all.has_steps = true;
+	all.latest_id = 3;
+	snapshot_advice_add(&all, NULL, &m);
+	CHECK_CONTAINS(m.text, "data: b (50.0M), a (20.0M); add space");
+	CHECK_TRUE(!strstr(m.text, "paxfs"));
+}
+
 /* A name that is cut may be that of another snapshot. */
 static void a_command_is_never_cut(void)
 {
@@ -98,6 +108,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(all_keep_files_from_being_deleted),
 	CHECK_TEST(those_without_data_do_not_count),
 	CHECK_TEST(those_of_a_mirror_are_spared),
+	CHECK_TEST(a_standby_gets_names_but_no_command),
 	CHECK_TEST(a_command_is_never_cut),
 };
 CHECK_MAIN(tests)

@@ -121,7 +121,7 @@ _paxfs() {
 	groups:*) [ "$prev" = groups ] && _paxfs_words 'add drain resume lead members discard' ;;
 	shards:*) _paxfs_shards ;;
 	snapshot:*) _paxfs_snapshot ;;
-	mirror:*) [ "$prev" != mirror ] || _paxfs_words 'status follow verify demote promote forget' ;;
+	mirror:*) [ "$prev" != mirror ] || _paxfs_words 'status follow verify demote promote keep forget' ;;
 	volume:*) if [ "$prev" = volume ]; then _paxfs_words 'ls create set rm'; else _paxfs_files -d; fi ;;
 	txn:*)
 		case " ${COMP_WORDS[*]:2:COMP_CWORD-2} " in

@@ -57,16 +57,35 @@ static int find_common(struct side *own, struct side *other, struct msg *m)
 }
 
 /* The name has the time of the demotion, so a repeated command finds its snapshot again. */
-static int keep_diverged(const struct side *own, struct kv_snap *out, struct msg *m)
+static void name_after_demotion(const struct side *own, const char *prefix,
+				char name[KV_SNAP_NAME_MAX + 1])
 {
 	time_t seconds = (time_t)(own->site->since_ns / NS_PER_S);
-	char name[KV_SNAP_NAME_MAX + 1];
+	size_t len = strlen(prefix);
 	struct tm tm = {0};
+
+	(void)gmtime_r(&seconds, &tm);
+	memcpy(name, prefix, len + 1);
+	(void)strftime(name + len, KV_SNAP_NAME_MAX + 1 - len, "-%Y-%m-%dT%H:%M:%S", &tm);
+}
+
+/* Only a comparison with it finds all unsent changes: a commit keeps the earlier times of its files. */
+static int keep_common(const struct side *own, char name[KV_SNAP_NAME_MAX + 1], struct msg *m)
+{
+	if (own->common.kind == KV_SNAP_MANUAL)
+		memcpy(name, own->common.name, sizeof(own->common.name));
+	else
+		name_after_demotion(own, "common", name);
+	return kv_site_keep(own->client, &own->common, name, m);
+}
+
+static int keep_diverged(const struct side *own, struct kv_snap *out, struct msg *m)
+{
+	char name[KV_SNAP_NAME_MAX + 1];
 	uint32_t looks = 0;
 	int err;
 
-	(void)gmtime_r(&seconds, &tm);
-	(void)strftime(name, sizeof(name), "diverged-%Y-%m-%dT%H:%M:%S", &tm);
+	name_after_demotion(own, "diverged", name);
 	do {
 		err = kv_snap_create(own->client, &(struct kv_snap_request){.name = name}, out, m);
 		if (err == ERR_EXISTS)
@@ -115,6 +134,9 @@ int mirror_fail_back(struct mirror *mi, struct mirror_return *out, struct msg *m
 		err = mirror_has_changed(own.client, own.common.id, &diverged, m);
 	if (!err && diverged)
 		err = keep_diverged(&own, &kept, m);
+	out->common[0] = '\0';
+	if (!err && diverged && own.common.id)
+		err = keep_common(&own, out->common, m);
 	if (err)
 		return msg_wrap(m, err, "cannot keep the unsent changes");
 	out->common_ns = own.common.time_ns;

@@ -58,7 +58,7 @@ struct mirror_list {
 int mirror_blame(struct msg *m, int err, const char *site)
 {
 	if (err == ERR_NOSPACE)
-		return msg_set(m, err, "the %s is full: remove snapshots there, or add disks", site);
+		return msg_set(m, err, "the %s is full: add space there; see `paxfs health`", site);
 	if (err == ERR_CORRUPT)
 		return msg_set(m, err, "the %s has damaged data: run `paxfs scrub` there", site);
 	if (err == ERR_STALE)

@@ -8,6 +8,8 @@
 #include "fs/hold/fs_inherit.h"
 #include "kv/roster/rescue.h"
 
+#define LAST_STEPS 2u /* the first one may have begun before the demotion */
+
 static int enter(struct mirror *mi, enum kv_site_state state, struct msg *m)
 {
 	mi->site.state = state;
@@ -15,6 +17,60 @@ static int enter(struct mirror *mi, enum kv_site_state state, struct msg *m)
 }
 
 /* ---- demoting ---- */
+
+bool mirror_is_named(const struct kv_follower *f, const char *word)
+{
+	char id[33];
+
+	cluster_id_text(f->store, id);
+	return strlen(word) >= 8 && strncmp(id, word, strlen(word)) == 0;
+}
+
+/* A standby without a copy does not count: the command may have been typed at the wrong store. */
+static int find_successor(struct mirror *mi, const char *to, bool force, struct msg *m)
+{
+	const uint8_t *last = NULL;
+	struct kv_followers all = {0};
+	int err = kv_followers_list(mi->standby, &all, m);
+	uint32_t found = 0;
+
+	for (uint32_t i = 0; i < all.count; i++) {
+		const struct kv_follower *f = &all.items[i];
+
+		if (!f->base_time_ns || (to && !mirror_is_named(f, to)))
+			continue;
+		found += !last || memcmp(last, f->store, sizeof(f->store)) != 0;
+		last = f->store;
+	}
+	if (last && found == 1)
+		memcpy(mi->site.successor, last, KV_CLUSTER_ID_SIZE);
+	kv_followers_release(&all);
+	if (err || found == 1 || (!to && (force || mi->site.state != KV_SITE_SOURCE)))
+		return err;
+	if (found > 1 || to)
+		return msg_set(m, ERR_INVAL,
+			       "--to must name one standby with a copy; `paxfs mirror` lists the ids");
+	return msg_set(m, ERR_INVAL,
+		       "no standby has a copy of this store; --force stops its writes all the same");
+}
+
+/* The choice stands until this store is promoted again: its successor may take writes already. */
+int mirror_choose_successor(struct mirror *mi, const char *to, bool force, struct msg *m)
+{
+	static const uint8_t none[KV_CLUSTER_ID_SIZE];
+	struct kv_site *s = &mi->site;
+	char id[33];
+	int err;
+
+	if (memcmp(s->successor, none, sizeof(none)) != 0) {
+		cluster_id_text(s->successor, id);
+		if (to && strncmp(id, to, strlen(to)) != 0)
+			return msg_set(m, ERR_INVAL, "this store is demoted for the standby %.8s", id);
+		return 0;
+	}
+	err = find_successor(mi, to, force, m);
+	return err || s->state == KV_SITE_SOURCE ? err : kv_site_put(mi->standby, s, m);
+}
 
 /* Only its id matters: each snapshot with a higher one holds the last state, too. */
 static int take_last_snapshot(struct mirror *mi, struct msg *m)
@@ -48,7 +104,46 @@ int mirror_demote(struct mirror *mi, struct msg *m)
 
 /* ---- promoting ---- */
 
-int mirror_check_promotion(const struct kv_site *s, struct msg *m)
+int mirror_choose_state(struct mirror *mi, const char *name, struct mirror_promotion *p, struct msg *m)
+{
+	int err;
+
+	if (!kv_site_is_standby(&mi->site))
+		return msg_set(m, ERR_INVAL,
+			       "this store is no standby, or is promoted already: `paxfs snapshot "
+			       "restore` brings its files back");
+	err = kv_snap_find(mi->standby, name, &p->at, m);
+	if (!err && p->at.kind == KV_SNAP_TEMPORARY)
+		return msg_set(m, ERR_INVAL, "snapshot \"%s\" is no finished step", name);
+	return err;
+}
+
+int mirror_take_last_step(struct mirror *mi, const struct mirror_promotion *p, struct msg *m)
+{
+	struct kv_site theirs;
+	int err = kv_site_get(mi->source, &theirs, m);
+	char id[33];
+
+	if (!err && theirs.state != KV_SITE_DEMOTED)
+		(void)mirror_check_source(mi, m); /* records that the last step is not final */
+	if (!err && kv_site_is_standby(&theirs))
+		return msg_set(m, ERR_INVAL, "the source has become the standby of another site");
+	if (!err && theirs.state != KV_SITE_DEMOTED)
+		return msg_set(m, ERR_PERM,
+			       "the source is not demoted: run `paxfs mirror demote` there first");
+	if (!err && p->at.id) /* a step lets older ones expire */
+		err = kv_site_keep(mi->standby, &p->at, p->at.name, m);
+	for (uint32_t i = 0; !err && i < LAST_STEPS && (i == 0 || !mi->site.final); i++)
+		err = mirror_step(mi, m);
+	if (err || mi->site.final)
+		return err;
+	cluster_id_text(kv_client_layout(mi->standby)->cluster, id);
+	return msg_set(m, ERR_PERM,
+		       "the source has not chosen this standby: run `paxfs mirror demote --to %.8s` "
+		       "there. If the chosen one is lost, use --force", id);
+}
+
+int mirror_check_promotion(const struct kv_site *s, const struct mirror_promotion *p, struct msg *m)
 {
 	if (s->state == KV_SITE_DEMOTED)
 		return msg_set(m, ERR_PERM, "this store is demoted, so its standby may take writes");
@@ -56,16 +151,71 @@ int mirror_check_promotion(const struct kv_site *s, struct msg *m)
 		return 0;
 	if (s->phase == MIRROR_OWN)
 		return msg_set(m, ERR_PERM, "this store has not begun to follow the other site");
-	if (!s->latest_id && !(s->base.source_id && s->phase == MIRROR_IDLE))
+	if (!p->at.id && !s->latest_id && !(s->base.source_id && s->phase == MIRROR_IDLE))
 		return msg_set(m, ERR_STALE, "this standby has no complete copy; see `paxfs mirror`");
 	return s->final ? 0 : msg_set(m, ERR_PERM, "this standby may lack changes of its source");
 }
 
-static int permit(const struct mirror *mi, bool force, struct msg *m)
+static int permit(const struct mirror *mi, const struct mirror_promotion *p, struct msg *m)
 {
-	int err = mirror_check_promotion(&mi->site, m);
+	int err = mirror_check_promotion(&mi->site, p, m);
 
-	return err == ERR_PERM && force ? 0 : err;
+	return err == ERR_PERM && p->force ? 0 : err;
+}
+
+/* A group that lacks the latest step has gone back in time, so its live keys are no better. */
+static int check_whole(struct mirror *mi, const struct mirror_promotion *p, struct msg *m)
+{
+	uint64_t id = p->at.id || mi->site.phase == MIRROR_OWN ? p->at.id : mi->site.latest_id;
+	bool lacks = false;
+	int err = id ? kv_site_lacks(mi->standby, id, &lacks, m) : 0;
+
+	if (err || !lacks)
+		return err;
+	return msg_set(m, ERR_STALE,
+		       "a group lacks its part of %s: see `paxfs snapshot ls`, and choose an earlier "
+		       "state with --at",
+		       p->at.id ? p->at.name : "the latest step");
+}
+
+/* A restore that stopped halfway would also keep the latest step from being promoted. */
+static int prepare_going_back(struct mirror *mi, struct mirror_promotion *p, struct msg *m)
+{
+	struct kv_site *s = &mi->site;
+	struct kv_space space;
+	int err = kv_site_keep(mi->standby, &p->at, p->at.name, m);
+
+	if (!err && s->phase != MIRROR_TORN && kv_client_space(mi->standby, &space) == 0 && space.total)
+		err = mirror_check_space(mi, p->at.id, space.free, m);
+	if (!err && !s->latest_id && s->phase == MIRROR_IDLE) /* only the live keys have that state */
+		err = kv_site_commit(mi->standby, s, "before-promotion", m);
+	return err ? err : kv_site_preserve(mi->standby, s->latest_id, p->kept, m);
+}
+
+/* Data versions will recur with other contents, so the cluster number rises first. The record names
+ * the earlier state only at the end: until then, a plain promotion still gives the latest step. */
+static int go_back(struct mirror *mi, struct mirror_promotion *p, struct msg *m)
+{
+	struct kv_site *s = &mi->site;
+	int err = prepare_going_back(mi, p, m);
+
+	if (err)
+		return err;
+	s->renumber = mirror_number(mi) + 1;
+	err = kv_site_put(mi->standby, s, m);
+	if (!err)
+		err = mirror_take_over(mi, m);
+	if (!err && s->state != KV_SITE_PROMOTING)
+		err = msg_set(m, ERR_CONDITION, "another command has ended this promotion");
+	if (!err)
+		err = mirror_restore(mi, p->at.id, m);
+	if (err)
+		return msg_wrap(m, err, "cannot go back to %s", p->at.name);
+	s->latest_id = p->at.id;
+	s->base = (struct kv_site_step){.time_ns = p->at.time_ns};
+	s->final = false;
+	mirror_enter(s, MIRROR_IDLE);
+	return kv_site_put(mi->standby, s, m);
 }
 
 /* The source may have given out further numbers, and its mounts may meet this site's files later. */
@@ -102,19 +252,23 @@ static int prepare_files(struct mirror *mi, struct msg *m)
 	return err ? err : mirror_vouch(mi, m);
 }
 
-static int prepare_standby(struct mirror *mi, bool force, struct msg *m)
+static int prepare_standby(struct mirror *mi, struct mirror_promotion *p, struct msg *m)
 {
 	struct msg unused = {""};
 	int err = mirror_take_over_as_is(mi, m);
 
 	if (!err) /* the last writer may have changed the record */
-		err = permit(mi, force, m);
+		err = permit(mi, p, m);
 	if (!err)
 		err = enter(mi, KV_SITE_PROMOTING, m);
 	if (err)
 		return err;
-	err = mi->site.phase == MIRROR_OWN ? 0 : prepare_files(mi, m);
-	if (err == ERR_NOSPACE || err == ERR_STALE) /* only further steps may help */
+	err = check_whole(mi, p, m);
+	if (!err && p->at.id && (p->at.id != mi->site.latest_id || mi->site.phase == MIRROR_OWN))
+		err = go_back(mi, p, m);
+	if (!err && mi->site.phase != MIRROR_OWN)
+		err = prepare_files(mi, m);
+	if (mi->is_writer && (err == ERR_NOSPACE || err == ERR_STALE)) /* further steps may help */
 		(void)enter(mi, KV_SITE_STANDBY, &unused);
 	return err;
 }
@@ -131,12 +285,12 @@ static int become_source(struct mirror *mi, struct msg *m)
 	return enter(mi, KV_SITE_SOURCE, m);
 }
 
-int mirror_promote(struct mirror *mi, bool force, struct msg *m)
+int mirror_promote(struct mirror *mi, struct mirror_promotion *p, struct msg *m)
 {
-	int err = permit(mi, force, m);
+	int err = permit(mi, p, m);
 
 	if (!err && kv_site_is_standby(&mi->site))
-		err = prepare_standby(mi, force, m);
+		err = prepare_standby(mi, p, m);
 	if (!err && mi->site.state != KV_SITE_SOURCE)
 		err = become_source(mi, m);
 	return err ? err : kv_site_enforce(mi->standby, &mi->site, m);

@@ -1,4 +1,6 @@
 /* The standby's side alone: becoming its writer, and undoing half a step. */
+#include <inttypes.h>
+
 #include "admin/mirror/mirror.h"
 #include "base/check.h"
 #include "base/err.h"
@@ -229,18 +231,51 @@ int mirror_vouch(struct mirror *mi, struct msg *m)
 
 /* ---- undoing ---- */
 
+/* A restore writes all these keys, also those that an earlier try has restored. */
+int mirror_check_space(struct mirror *mi, uint64_t id, uint64_t free_bytes, struct msg *m)
+{
+	const struct mirror_state have = {mi->standby, KV_STATE_LIVE, "standby"};
+	const struct mirror_state want = {mi->standby, id, "standby"};
+	struct mirror_pace pace = {0};
+	struct mirror_list *list = mirror_list_new(have, want, (struct slice){0}, &pace);
+	const struct mirror_page *page = NULL;
+	uint64_t bytes = 0;
+	int err = 0;
+
+	while (!(page && page->is_last) && (err = mirror_list_next(list, &page, m)) == 0) {
+		struct kv_page_item item;
+		struct dec d;
+
+		for (dec_init(&d, buf_slice(&page->items)); mirror_item_decode(&d, &item);)
+			bytes += item.key.len + item.size;
+	}
+	mirror_list_free(list);
+	if (err || bytes < free_bytes)
+		return err;
+	return msg_set(m, ERR_NOSPACE,
+		       "the standby is too full, and needs up to %" PRIu64 " MiB of writable space",
+		       (bytes >> 20) + 1);
+}
+
 /* The deletions go first, because they free the space that a full standby needs for the rest. */
-static int restore_latest(struct mirror *mi, struct msg *m)
+int mirror_restore(struct mirror *mi, uint64_t id, struct msg *m)
 {
 	struct mirror_copy job = {.have = {mi->standby, KV_STATE_LIVE, "standby"},
-				  .want = {mi->standby, mi->site.latest_id, "standby"},
+				  .want = {mi->standby, id, "standby"},
 				  .standby = mi->standby,
 				  .only_deletes = true,
 				  .stored = &mi->step.undone};
-	int err = mirror_copy(&job, m);
+	int err = mirror_abandon(mi, m);
 
+	CHECK(id != KV_STATE_EMPTY);
+	if (!err)
+		err = mirror_copy(&job, m);
 	job.only_deletes = false;
-	return err ? err : mirror_copy(&job, m);
+	if (!err)
+		err = mirror_copy(&job, m);
+	if (err == ERR_NOSPACE)
+		return mirror_check_space(mi, id, 0, m);
+	return err ? err : mirror_vouch(mi, m);
 }
 
 int mirror_undo(struct mirror *mi, struct msg *m)
@@ -252,11 +287,7 @@ int mirror_undo(struct mirror *mi, struct msg *m)
 		return 0;
 	if (!mi->site.latest_id)
 		return msg_set(m, ERR_STALE, "the standby has no finished step");
-	err = mirror_abandon(mi, m);
-	if (!err)
-		err = restore_latest(mi, m);
-	if (!err)
-		err = mirror_vouch(mi, m);
+	err = mirror_restore(mi, mi->site.latest_id, m);
 	if (err)
 		return msg_wrap(m, err, "cannot undo half a step");
 	mirror_enter(&mi->site, MIRROR_IDLE);

@@ -2,10 +2,11 @@
  * step must then give one moment of a model of the source. */
 #include <stdio.h>
 
-#include "admin/mirror/mirror.h"
+#include "admin/mirror/mirror_switch.h"
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/fiber_cond.h"
+#include "kv/client/snap_internal.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
 #include "tests/lib/sample.h"
@@ -484,6 +485,25 @@ static void stray_keys_land_in_a_former_step(void)
 	(void)catch_up();
 }
 
+/* As if only the nodes of the first group had returned to images from before the step. */
+static void one_group_goes_back(void)
+{
+	const struct moment empty = {{0}};
+	struct mirror mi = new_mirror();
+	struct tsm_pin_command drop = {.op = TSM_PIN_DROP};
+	uint32_t group = kv_layout_group_of(kv_client_layout(standby), KEY(0));
+
+	now.value[0] = 1;
+	write_changes(source, &empty, &now);
+	CHECK_OK(mirror_step(&mi, &why));
+	drop.id = mi.site.latest_id;
+	write_changes(mi.standby, &now, &empty);
+	CHECK_OK(kv__pin_call(standby, group, drop, UINT64_MAX, NULL));
+	CHECK_ERR(mirror_promote(&mi, &(struct mirror_promotion){.force = true}, &why), ERR_STALE);
+	mirror_close(&mi);
+	CHECK_TRUE(catch_up().compared);
+}
+
 static struct {
 	uint32_t puts_left; /* of the record or the catalog, until the image returns */
 	bool has_image, is_over;
@@ -661,6 +681,11 @@ static void a_recent_image_leaves_no_hole(void)
 	with_two_stores(standby_loses_writes);
 }
 
+static void images_of_different_moments_leave_no_hole(void)
+{
+	with_two_stores(one_group_goes_back);
+}
+
 static void a_new_writer_finds_stray_keys(void)
 {
 	with_two_stores(stray_keys_outlive_their_writer);
@@ -685,6 +710,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(an_old_image_of_the_source_passes_for_no_snapshot),
 	CHECK_TEST(an_old_image_of_the_standby_keeps_no_stray_key),
 	CHECK_TEST(a_recent_image_leaves_no_hole),
+	CHECK_TEST(images_of_different_moments_leave_no_hole),
 	CHECK_TEST(a_new_writer_finds_stray_keys),
 	CHECK_TEST(a_committed_step_is_not_resumed),
 };

@@ -127,7 +127,7 @@ test_a_demotion_waits_for_a_silent_mount() {
 	local n=0 mount writer state
 	new_sites
 	mkdir -p "$MNT2" "$A/queue"
-	become a mount -f "$(endpoints_of a)" "$MNT2" -o cache=fsync &
+	become a mount -f "$(endpoints_of a)" "$MNT2" -o cache=fsync,session_timeout=60 &
 	mount=$!
 	until_true 30 test -d "$MNT2/queue"
 	while echo $((++n)) >"$MNT2/queue/$n"; do echo $n; done >"$T/written" &
@@ -135,7 +135,7 @@ test_a_demotion_waits_for_a_silent_mount() {
 	until_true 60 has_claims
 	signal_now STOP $mount
 	demote a &
-	pass_seconds 20 # twice the timeout of a session whose claim is wanted
+	pass_seconds 20 # twice the default timeout of its session
 	state=$(at a mirror | head -n 1)
 	kill -CONT $mount
 	[[ $state = *demoting ]]
@@ -143,11 +143,26 @@ test_a_demotion_waits_for_a_silent_mount() {
 	(cd "$A/queue" && xargs -a "$T/written" cat) | cmp - "$T/written"
 }
 
+test_a_killed_mount_delays_a_demotion_only_for_its_timeout() {
+	local mount begin
+	new_sites
+	mkdir -p "$MNT2" "$A/queue"
+	become a mount -f "$(endpoints_of a)" "$MNT2" -o cache=fsync &
+	mount=$!
+	until_true 30 test -d "$MNT2/queue"
+	while echo line >>"$MNT2/queue/log"; do :; done &
+	until_true 60 has_claims
+	signal_now KILL $mount
+	begin=$SECONDS
+	demote a
+	[ $((SECONDS - begin)) -lt 60 ]
+}
+
 test_a_promotion_ends_a_waiting_demotion() {
 	local mount demotion
 	new_sites
 	mkdir -p "$MNT2" "$A/queue"
-	become a mount -f "$(endpoints_of a)" "$MNT2" -o cache=fsync &
+	become a mount -f "$(endpoints_of a)" "$MNT2" -o cache=fsync,session_timeout=60 &
 	mount=$!
 	until_true 30 test -d "$MNT2/queue"
 	while [ ! -e "$T/enough" ] && echo line >>"$MNT2/queue/log"; do :; done &
@@ -319,13 +334,27 @@ test_a_full_standby_between_steps_is_promoted() {
 	force b
 	at b get old1/f | cmp - "$A/old1/f"
 }
+test_a_full_standby_does_not_begin_to_go_back() {
+	local good
+	small_standby
+	good=$(latest_step)
+	scatter old 40
+	step
+	fill_standby
+	refuses 1 'needs up to 1[01] MiB' at b mirror promote --at "$good" --force --yes
+	mirror_is b '.state == "standby" and .phase == "idle"'
+	force b
+	at b get old1/f | cmp - "$A/old1/f"
+}
 test_a_full_standby_refuses_the_undo() {
 	small_standby
 	tree_of "$A" >"$T/tree"
 	scatter old 40
 	cut_a_step
 	fill_standby
-	refuses 1 'stays a standby' force b
+	refuses 1 'needs up to [0-9]* MiB.*stays a standby' force b
+	{ at b health; at b snapshot rm "$(latest_step)"; } >>"$T/refusal" 2>&1 || true
+	if grep -E 'snapshot rm|remove|--force' "$T/refusal"; then die 'a message leads to the last whole step'; fi
 	mirror_is b '.state == "standby"'
 	tree_of "$B/latest" | diff "$T/tree" -
 	leave_free 400 "$T/b"
@@ -390,7 +419,7 @@ test_a_command_is_overtaken() {
 	mirror_is a '.state == "source"'
 	demote a
 	at b mirror promote
-	common=$(at b snapshot ls -o json | jq -r '.snapshots[-1].name')
+	common=$(at b snapshot ls -o json | jq -r '[.snapshots[].name | select(startswith("step-"))][-1]')
 	overtaken end_the_fail_back b demote --force
 	mirror_is b '.state == "demoted"'
 

@@ -137,15 +137,14 @@ test_the_loss_of_the_source() {
 	fails on b1 'systemctl list-units --all "paxfs-mirror@*" | grep mirror@'
 }
 test_the_fail_back() {
-	local name since
+	local date
 	power_on a1
 	until_true 120 on a1 paxfs status
-	type_steps 'Fail back' '[12]'
-	read -r name since < <(sed -n 's/^The snapshot \(.*\) keeps the unsent changes since \(.*\)\./\1 \2/p' "$T/all")
-	type_steps 'Fail back' 3 "s/diverged-[^ ]*/$name/; s|'.*UTC'|'$since' >changed; cp -r /mnt/{left,right} .|"
-	on a1 grep -x /mnt/left/count changed
+	type_steps 'Fail back' '[1-3]'
+	date=$(sed -n 's/^The snapshot diverged-\(.*\) keeps the unsent changes.*/\1/p' "$T/all")
+	type_steps 'Fail back' 4 "s/2027-[^ ]*/$date/g; s|umount|cp -r /mnt/{left,right} .; &|"
+	grep -x 'M left/count' "$T/all"
 	[ "$(count_in a1 /root)" -ge "$(<"$T/unsent")" ]
-	type_steps 'Fail back' 4
 	on a1 'journalctl -o cat -u "paxfs-mirror@*"' | grep copied | fails grep compared
 }
 switch_loses_nothing() { # switch_loses_nothing SED-SCRIPT

@@ -12,7 +12,8 @@ static const char help[] =
 	"                           [--once | --foreground] [--from ENDPOINTS] [< TOKEN]\n"
 	"       paxfs mirror verify [--repair]\n"
 	"       paxfs mirror demote [--to STANDBY] [--force]\n"
-	"       paxfs mirror promote [--force [--yes]]\n"
+	"       paxfs mirror promote [--at NAME] [--force [--yes]]\n"
+	"       paxfs mirror keep STEP NAME\n"
 	"       paxfs mirror forget STANDBY\n\n"
 	"A standby is a store at a second site that follows a source in steps. Each\n"
 	"step is a snapshot that shows one moment of the source.\n\n"
@@ -24,6 +25,7 @@ static const char help[] =
 	"  demote   makes the source refuse writes. Once its standby is promoted,\n"
 	"           `follow` makes it a standby, and keeps unsent changes as a snapshot.\n"
 	"  promote  fetches the demoted source's last changes, and then takes writes.\n"
+	"  keep     renames a step, or `latest`, and keeps it until you delete it.\n"
 	"  forget   drops the snapshots that the source keeps for a retired standby.\n\n";
 
 static const struct subcommand {
@@ -37,6 +39,7 @@ static const struct subcommand {
 	{"verify", 0, CLI_NO_CLIENT, mirror_run_verify},
 	{"demote", 0, CLI_NO_CLIENT, mirror_run_demote},
 	{"promote", 0, CLI_NO_CLIENT, mirror_run_promote},
+	{"keep", 2, CLI_NO_CLIENT, mirror_run_keep},
 	{"forget", 1, CLI_NO_CLIENT, mirror_run_forget},
 };
 
@@ -76,6 +79,8 @@ static int start(struct mirror_args *a, const struct cli_line *l, const struct s
 		return rc;
 	if (a->word_count > sub->words)
 		return cli_unexpected("mirror", a->words[sub->words]);
+	if (a->word_count < sub->words && sub->run == mirror_run_keep)
+		return cli_usage("mirror", "give a step of `paxfs snapshot ls`, and its new name");
 	if (a->word_count < sub->words)
 		return cli_usage("mirror", "name the standby, as `paxfs mirror` lists it");
 	if (a->once && (a->foreground || a->every_ns))
@@ -128,6 +133,8 @@ int cmd_mirror(int argc, char **argv)
 		 .verbs = "verify"},
 		{"--to STANDBY", "with `demote`: which of several standbys takes over", .text = &a.to,
 		 .verbs = "demote"},
+		{"--at NAME", "with `promote`: go back to this step or snapshot", .text = &a.at,
+		 .verbs = "promote"},
 		{"--force",
 		 "promote without asking the other site, and perhaps\n"
 		 "without its last changes; demote without a standby,\n"

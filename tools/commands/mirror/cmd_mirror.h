@@ -9,7 +9,7 @@ struct mirror_args {
 	struct cli_client_options o;
 	char **words; /* after the subcommand */
 	int word_count;
-	const char *from, *key_file, *to;
+	const char *from, *key_file, *to, *at;
 	uint64_t every_ns, keep_ns, rate;
 	bool has_keep, has_rate;
 	bool once, foreground, is_service, repair, force, yes;
@@ -21,6 +21,7 @@ int mirror_run_follow(struct cli_session *s, void *ctx);
 int mirror_run_verify(struct cli_session *s, void *ctx);
 int mirror_run_demote(struct cli_session *s, void *ctx);
 int mirror_run_promote(struct cli_session *s, void *ctx);
+int mirror_run_keep(struct cli_session *s, void *ctx);
 int mirror_run_forget(struct cli_session *s, void *ctx);
 
 /* mirror_fail_back(), with a line on what became of unsent changes. Returns its error. */

@@ -76,12 +76,14 @@ static uint64_t interval_ns(const struct kv_site *s)
 static int choose_times(const struct mirror_args *a, struct kv_site *s, struct msg *m)
 {
 	bool keeps_default = s->notes_len == 0 || s->keep_ns == STEPS_DEFAULT * interval_ns(s);
+	struct mirror_notes notes;
 
+	mirror_notes_read(s, &notes);
 	if (a->every_ns || (!a->once && !s->every_ns))
 		s->every_ns = a->every_ns ? a->every_ns : EVERY_NS_DEFAULT;
 	if (a->has_keep)
 		s->keep_ns = a->keep_ns;
-	else if (keeps_default)
+	else if (keeps_default && !notes.has_keep)
 		s->keep_ns = STEPS_DEFAULT * interval_ns(s);
 	if (s->every_ns && s->keep_ns / s->every_ns > STEPS_MAX)
 		return msg_set(m, ERR_USAGE,
@@ -95,7 +97,9 @@ static int check_standby(const struct follower *f, struct msg *m)
 	struct kv_site trial = f->mirror.site;
 
 	if (trial.state == KV_SITE_PROMOTING)
-		return msg_set(m, ERR_INVAL, "a promotion has begun: run `paxfs mirror promote` again");
+		return msg_set(m, ERR_INVAL,
+			       "a promotion has begun: run `paxfs mirror promote` again, with the same "
+			       "options");
 	if (trial.state != KV_SITE_STANDBY && trial.state != KV_SITE_DEMOTED)
 		return msg_set(m, ERR_INVAL,
 			       "this store has files of its own, and a mirror would replace them: make "
@@ -127,6 +131,7 @@ static int configure(struct follower *f, struct msg *m)
 		return err;
 	if (f->args->has_rate && !f->args->once)
 		f->notes.rate = f->args->rate;
+	f->notes.has_keep |= f->args->has_keep;
 	if (!mi->site.since_ns)
 		mi->site.since_ns = env_wall_ns(fiber_env());
 	mirror_notes_write(&f->notes, &mi->site);

@@ -17,7 +17,7 @@
 #define NEW_TOKEN                                                                                  \
 	"run `paxfs access grant mirror NAME` at the source, and `paxfs mirror follow < TOKEN` here"
 
-_Static_assert(2 * (MIRROR_NOTE_SIZE + 3) + 9 <= KV_SITE_NOTES_MAX, "the notes fit their record");
+_Static_assert(2 * (MIRROR_NOTE_SIZE + 3) + 10 <= KV_SITE_NOTES_MAX, "the notes fit their record");
 
 /* ---- notes ---- */
 
@@ -29,6 +29,7 @@ void mirror_notes_read(const struct kv_site *s, struct mirror_notes *out)
 	dec_text(&d, out->endpoints, sizeof(out->endpoints));
 	dec_text(&d, out->key_file, sizeof(out->key_file));
 	out->rate = dec_u64(&d);
+	out->has_keep = dec_rest(&d).len > 0 && dec_bool(&d);
 	if (d.err)
 		*out = (struct mirror_notes){0};
 }
@@ -40,6 +41,7 @@ void mirror_notes_write(const struct mirror_notes *n, struct kv_site *s)
 	enc_str(&b, n->endpoints);
 	enc_str(&b, n->key_file);
 	enc_u64(&b, n->rate);
+	enc_bool(&b, n->has_keep);
 	buf_must(&b);
 	memcpy(s->notes, b.data, b.len);
 	s->notes_len = (uint32_t)b.len;

@@ -11,6 +11,7 @@ struct mirror_notes { /* kv_site.notes: later commands find the source with them
 	char endpoints[MIRROR_NOTE_SIZE]; /* as typed; "": those of the key file */
 	char key_file[MIRROR_NOTE_SIZE];  /* absolute; "": the user's own key */
 	uint64_t rate;
+	bool has_keep; /* the user has given --keep; 0.6.0 does not note that */
 };
 
 void mirror_notes_read(const struct kv_site *s, struct mirror_notes *out);

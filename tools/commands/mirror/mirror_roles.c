@@ -1,4 +1,4 @@
-/* `paxfs mirror demote`, `promote` and `forget`, and the fail-back of `follow`. */
+/* `paxfs mirror demote`, `promote`, `keep` and `forget`, and the fail-back of `follow`. */
 #include <stdio.h>
 #include <time.h>
 #include <unistd.h>
@@ -12,18 +12,19 @@
 #include "tools/output/json_out.h"
 
 #define LAST_LOOK_NS (3 * NS_PER_S) /* at a source whose last state is here; it may be off by now */
-#define LAST_STEPS   2u		    /* the first one may have begun before the demotion */
 
 #define MOUNT_LOOKS   20u
 #define MOUNT_LOOK_NS (100 * NS_PER_MS)
 #define MOUNTS_NAMED  3u
 
+#define LATEST	   "latest"
 #define START_OVER (-1) /* in place of an exit code */
 
 struct change {
 	struct cli_session *session;
 	const struct mirror_args *args;
 	struct mirror mirror;
+	struct mirror_promotion promotion;
 	enum kv_site_state found; /* when this try began */
 	uint32_t tries;
 	bool has_begun; /* an earlier try has left the store demoting */
@@ -74,14 +75,6 @@ static struct msg moment(uint64_t time_ns)
 	return m;
 }
 
-static bool is_named(const struct kv_follower *f, const char *word)
-{
-	char id[33];
-
-	cluster_id_text(f->store, id);
-	return strlen(word) >= 8 && strncmp(id, word, strlen(word)) == 0;
-}
-
 /* ---- demote ---- */
 
 /* Only a mount knows its pending writes, and only its kernel the changed pages of mappings.
@@ -111,65 +104,19 @@ static int check_unmounted(const struct change *c, struct msg *m)
 	return ERR_INVAL;
 }
 
-/* A standby without a copy does not count: the command may have been typed at the wrong store. */
-static int find_successor(const struct change *c, uint8_t out[KV_CLUSTER_ID_SIZE], struct msg *m)
-{
-	const char *to = c->args->to;
-	const uint8_t *last = NULL;
-	struct kv_followers all = {0};
-	int err = kv_followers_list(c->mirror.standby, &all, m);
-	uint32_t found = 0;
-
-	for (uint32_t i = 0; i < all.count; i++) {
-		const struct kv_follower *f = &all.items[i];
-
-		if (!f->base_time_ns || (to && !is_named(f, to)))
-			continue;
-		found += !last || memcmp(last, f->store, sizeof(f->store)) != 0;
-		last = f->store;
-	}
-	if (last && found == 1)
-		memcpy(out, last, KV_CLUSTER_ID_SIZE);
-	kv_followers_release(&all);
-	if (err || found == 1 || (!to && (c->args->force || c->mirror.site.state != KV_SITE_SOURCE)))
-		return err;
-	if (found > 1 || to)
-		return msg_set(m, ERR_INVAL,
-			       "--to must name one standby with a copy; `paxfs mirror` lists the ids");
-	return msg_set(m, ERR_INVAL,
-		       "no standby has a copy of this store; --force stops its writes all the same");
-}
-
-/* The choice stands until this store is promoted again: its successor may take writes already. */
-static int prepare_demotion(struct change *c, struct msg *m)
-{
-	static const uint8_t none[KV_CLUSTER_ID_SIZE];
-	struct kv_site *s = &c->mirror.site;
-	char id[33];
-	int err;
-
-	if (memcmp(s->successor, none, sizeof(none)) != 0) {
-		cluster_id_text(s->successor, id);
-		if (c->args->to && strncmp(id, c->args->to, strlen(c->args->to)) != 0)
-			return msg_set(m, ERR_INVAL, "this store is demoted for the standby %.8s", id);
-		return 0;
-	}
-	err = find_successor(c, s->successor, m);
-	if (!err && s->state != KV_SITE_SOURCE)
-		return kv_site_put(c->mirror.standby, s, m);
-	return err || c->args->force ? err : check_unmounted(c, m);
-}
-
 static int demote(struct change *c)
 {
 	struct mirror *mi = &c->mirror;
 	struct msg m = {""};
 	uint64_t version = mi->site.version;
-	int err;
+	int err = 0;
 
 	if (c->has_begun && c->found == KV_SITE_SOURCE)
 		return cli_error(CLI_FAILED, "`paxfs mirror promote` has ended this demotion");
-	err = kv_site_is_standby(&mi->site) ? 0 : prepare_demotion(c, &m);
+	if (!kv_site_is_standby(&mi->site))
+		err = mirror_choose_successor(mi, c->args->to, c->args->force, &m);
+	if (!err && c->found == KV_SITE_SOURCE && !c->args->force)
+		err = check_unmounted(c, &m);
 	if (err)
 		return fail(c, err, &m);
 	m.text[0] = '\0';
@@ -194,30 +141,6 @@ int mirror_run_demote(struct cli_session *s, void *ctx)
 
 /* ---- promote ---- */
 
-/* ERR_PERM: the source answers, and is not demoted for this standby. */
-static int take_last_step(struct mirror *mi, struct msg *m)
-{
-	struct kv_site theirs;
-	int err = kv_site_get(mi->source, &theirs, m);
-	char id[33];
-
-	if (!err && theirs.state != KV_SITE_DEMOTED)
-		(void)mirror_check_source(mi, m); /* records that the last step is not final */
-	if (!err && kv_site_is_standby(&theirs))
-		return msg_set(m, ERR_INVAL, "the source has become the standby of another site");
-	if (!err && theirs.state != KV_SITE_DEMOTED)
-		return msg_set(m, ERR_PERM,
-			       "the source is not demoted: run `paxfs mirror demote` there first");
-	for (uint32_t i = 0; !err && i < LAST_STEPS && (i == 0 || !mi->site.final); i++)
-		err = mirror_step(mi, m);
-	if (err || mi->site.final)
-		return err;
-	cluster_id_text(kv_client_layout(mi->standby)->cluster, id);
-	return msg_set(m, ERR_PERM,
-		       "the source has not chosen this standby: run `paxfs mirror demote --to %.8s` "
-		       "there. If the chosen one is lost, use --force", id);
-}
-
 static int catch_up(struct change *c, struct msg *m)
 {
 	struct cli_client_options options = c->args->o;
@@ -235,7 +158,7 @@ static int catch_up(struct change *c, struct msg *m)
 	err = mirror_link_open(&link, &own, &notes, m);
 	mi->source = link.session.client;
 	if (!err)
-		err = take_last_step(mi, m);
+		err = mirror_take_last_step(mi, &c->promotion, m);
 	mirror_link_explain(&link, err, m);
 	mirror_link_close(&link);
 	mi->source = NULL;
@@ -260,7 +183,10 @@ static int confirm(const struct change *c)
 	bool keeps_own = s->phase == MIRROR_OWN &&
 			 s->number == KV_CLUSTER_NUMBER(kv_client_layout(c->mirror.standby)->version);
 
-	if (s->state == KV_SITE_STANDBY && s->base.time_ns && !keeps_own)
+	if (c->args->at)
+		fprintf(stderr, "This standby goes back to %s, and keeps its latest step.\n",
+			c->args->at);
+	else if (s->state == KV_SITE_STANDBY && s->base.time_ns && !keeps_own)
 		fprintf(stderr, "This standby lacks all changes since %s (%s ago).\n", then.text,
 			top_duration((double)lag_ns / 1e9, (char[16]){0}));
 	else if (s->state == KV_SITE_STANDBY)
@@ -277,8 +203,12 @@ static int get_ready(struct change *c)
 {
 	const struct kv_site *s = &c->mirror.site;
 	struct msg m = {""};
-	int err = mirror_check_promotion(s, &m);
+	int err = c->args->at ? mirror_choose_state(&c->mirror, c->args->at, &c->promotion, &m) : 0;
 
+	if (err)
+		return cli_failure(c->session, err, &m);
+	c->promotion.force = c->args->force;
+	err = mirror_check_promotion(s, &c->promotion, &m);
 	if (err == ERR_STALE)
 		return cli_failure(c->session, err, &m);
 	if (c->args->force)
@@ -297,14 +227,18 @@ static int promote(struct change *c)
 	if (rc != CLI_OK)
 		return rc;
 	do
-		err = mirror_promote(mi, c->args->force, &m);
+		err = mirror_promote(mi, &c->promotion, &m);
 	while (err == ERR_WOULD_BLOCK);
 	if (err == ERR_PERM)
 		msg_add(&m, "; --force promotes it all the same");
 	if (err == ERR_NOSPACE)
-		msg_add(&m, "; the store stays a standby: delete older steps, or add space");
+		msg_add(&m, "; it stays a standby, with all its steps: add space, and try again");
+	else if (err && c->args->at && mi->site.state == KV_SITE_PROMOTING)
+		msg_add(&m, "; repeat the command with the same --at");
 	if (err)
 		return fail(c, err, &m);
+	if (c->promotion.kept[0])
+		fprintf(stderr, "The snapshot %s keeps the latest step.\n", c->promotion.kept);
 	if (had_own && mi->site.phase != MIRROR_OWN && mi->site.base.time_ns)
 		fputs("The fail-back had begun, so unsent changes of this store are only in the "
 		      "snapshot diverged-DATE.\n", stderr);
@@ -331,12 +265,45 @@ int mirror_turn_around(struct mirror *mi, struct msg *m)
 	if (!r.diverged[0])
 		fputs("The other site has all changes of this store.\n", stderr);
 	else if (r.common_ns)
-		fprintf(stderr, "The snapshot %s keeps the unsent changes since %s.\n", r.diverged,
-			since.text);
+		fprintf(stderr,
+			"The snapshot %s keeps the unsent changes since %s.\n"
+			"To list them, compare it with the snapshot %s.\n",
+			r.diverged, since.text, r.common);
 	else
 		fprintf(stderr, "The sites have no common snapshot. %s keeps this store's files.\n",
 			r.diverged);
 	return 0;
+}
+
+/* ---- keep ---- */
+
+static int keep(struct change *c)
+{
+	const char *step = c->args->words[0], *name = c->args->words[1];
+	struct mirror *mi = &c->mirror;
+	struct kv_snap snap;
+	struct msg m = {""};
+	int err = strcmp(step, LATEST) == 0 ? kv_site_find_latest(mi->standby, false, &snap, &m)
+					    : kv_snap_find(mi->standby, step, &snap, &m);
+
+	if (strcmp(name, LATEST) == 0)
+		return cli_usage("mirror", "mounts use the name \"" LATEST "\": choose another one");
+	if (!err && (!mi->site.since_ns || snap.kind == KV_SNAP_TEMPORARY || snap.kind == KV_SNAP_BASE))
+		err = msg_set(&m, ERR_INVAL, "snapshot \"%s\" is no step of a standby", step);
+	if (!err)
+		err = kv_site_keep(mi->standby, &snap, name, &m);
+	if (err)
+		return cli_failure(c->session, err, &m);
+	if (c->args->o.json)
+		return json_print(json_pack("{s:s, s:s}", "step", snap.name, "name", name),
+				  JSON_COMPACT);
+	printf("%s is now the snapshot %s, which never expires.\n", snap.name, name);
+	return CLI_OK;
+}
+
+int mirror_run_keep(struct cli_session *s, void *ctx)
+{
+	return run_as_admin(s, ctx, keep);
 }
 
 /* ---- forget ---- */
@@ -350,7 +317,7 @@ static int forget(struct change *c)
 	bool found = false;
 
 	for (uint32_t i = 0; !err && i < all.count; i++) {
-		if (!is_named(&all.items[i], word))
+		if (!mirror_is_named(&all.items[i], word))
 			continue;
 		found = true;
 		err = kv_follower_forget(c->mirror.standby, &all.items[i], &m);

@@ -12,7 +12,8 @@ struct restore {
 	size_t made;	 /* the length of the path of the first parent that it has remade; or 0 */
 	struct tree_plan plan;
 	struct tree_crew crew;
-	size_t next; /* the steps before it have a copier */
+	enum tree_action action; /* that the copiers carry out */
+	size_t next;		 /* the steps before it have a copier */
 	uint64_t done, total;
 };
 
@@ -251,15 +252,19 @@ static void copier(void *arg)
 	while (!r->crew.err && r->next < r->plan.step_count) {
 		const struct tree_step *s = &r->plan.steps[r->next++];
 
+		if (s->action != r->action)
+			continue;
 		if (s->action == TREE_COPY)
 			copy_step(r, s);
-		else if (s->action == TREE_ADJUST)
+		else
 			(void)note(r, adjust(r->pair, s->old, s->new), s->path);
 	}
 }
 
-static void copy_all(struct restore *r)
+static void run_all(struct restore *r, enum tree_action action)
 {
+	r->action = action;
+	r->next = 0;
 	r->done = r->total = 0;
 	for (size_t i = 0; i < r->plan.step_count; i++)
 		r->total += r->plan.steps[i].cost;
@@ -299,7 +304,9 @@ static int carry_out(struct restore *r, struct msg *m)
 		return err;
 	tree__crew_init(&r->crew, r->pair->new);
 	delete_all(r);
-	copy_all(r);
+	/* Making a name fails if the permissions of its directory change meanwhile. */
+	run_all(r, TREE_ADJUST);
+	run_all(r, TREE_COPY);
 	for (size_t i = 0; i < plan->step_count && !r->crew.err; i++)
 		if (plan->steps[i].action == TREE_LINK)
 			(void)note(r, make_link(r, &plan->steps[i]), plan->steps[i].path);

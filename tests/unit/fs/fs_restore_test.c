@@ -20,8 +20,12 @@ struct story {
 
 static int frozen_exec(struct txn_executor *x, const struct txn_mini *mini, struct txn_result *r)
 {
+	struct story *s = container_of(x, struct story, frozen.executor);
+	struct fsx *live = s->m->x;
+	int err = live->delay_ns ? fiber_sleep(fsx_random(live) % live->delay_ns) : 0;
+
 	txn_result_prepare(r, mini);
-	return fsx_run_mini(&container_of(x, struct story, frozen.executor)->records, mini, r);
+	return err ? err : fsx_run_mini(&s->records, mini, r);
 }
 
 static void freeze(struct story *s)
@@ -504,10 +508,8 @@ static const char *random_name(struct fsx_mount *m)
 	return names[fsx_random(m->x) % 5];
 }
 
-static fs_ino random_dir(struct fsx_mount *m)
+static fs_ino random_dir(struct fsx_mount *m, fs_ino dir)
 {
-	fs_ino dir = ROOT;
-
 	for (uint64_t left = fsx_random(m->x) % 10; left > 0; left--) {
 		fs_ino below = fsc_ino(m, dir, random_name(m));
 
@@ -531,9 +533,9 @@ static void change_inode(struct fsx_mount *m, fs_ino ino)
 }
 
 /* Many calls fail, as a rename into the directory itself does. */
-static void change_at_random(struct fsx_mount *m)
+static void change_at_random(struct fsx_mount *m, fs_ino top)
 {
-	fs_ino dir = random_dir(m), to = random_dir(m);
+	fs_ino dir = random_dir(m, top), to = random_dir(m, top);
 	const char *name = random_name(m), *other = random_name(m);
 	fs_ino ino = fsc_ino(m, dir, name);
 	uint64_t dice = fsx_random(m->x) % 12;
@@ -562,7 +564,7 @@ static void compare_random_states(struct fsx_mount *m)
 	for (unsigned n = 0; n < 6; n++) {
 		m->fs->o.spread_all = fsx_random(m->x) % 3 == 0;
 		for (uint64_t left = n ? 1 + fsx_random(m->x) % 12 : 200; left > 0; left--)
-			change_at_random(m);
+			change_at_random(m, ROOT);
 		states[n] = (struct story){.m = m};
 		freeze(&states[n]);
 	}
@@ -579,6 +581,55 @@ static void a_scope_never_changes_a_diff_of_random_histories(void)
 		fsc_run_on(fsx_new(4, seed), compare_random_states);
 }
 
+/* ---- restores of random trees ---- */
+
+static void change_rights(struct fsx_mount *m, fs_ino ino)
+{
+	struct fs_attr a = {.mode = fsx_random(m->x) % 010000, .gid = fsx_random(m->x) % 3};
+	uint32_t mode = fsc_attr(m, ino).mode, dice = fsx_random(m->x) % 5;
+	const char *acl = S_ISDIR(mode) && a.gid == 0 ? FS_X_ACL_DEFAULT : FS_X_ACL_ACCESS;
+
+	if (S_ISLNK(mode))
+		return;
+	if (dice < 2)
+		CHECK_OK(fs_setattr(m->fs, ino, FS_SET_MODE | FS_SET_GID, &a, NULL));
+	else if (dice < 4)
+		tc_set_acl(m, ino, acl, a.mode);
+	else
+		CHECK_OK(fs_removexattr(m->fs, ino, slice_str(acl)));
+}
+
+static void change_tree(struct story *s, uint64_t changes)
+{
+	for (; changes > 0; changes--) {
+		fs_ino dir = random_dir(s->m, s->top), ino = fsc_ino(s->m, dir, random_name(s->m));
+
+		change_rights(s->m, ino ? ino : dir);
+		change_at_random(s->m, s->top);
+	}
+}
+
+static void restore_random_changes(struct fsx_mount *m)
+{
+	struct story s = {.m = m, .top = fsc_mkdir(m, ROOT, "t")};
+
+	change_tree(&s, 150);
+	freeze(&s);
+	change_tree(&s, 1 + fsx_random(m->x) % 60);
+	s.m = fsx_mount(m->x); /* like the command, it must wait for its first inode numbers */
+	m->x->delay_ns = NS_PER_MS;
+	CHECK_OK(restore(&s, "t", NULL));
+	m->x->delay_ns = 0;
+	expect_restored(&s, "t");
+	end(&s);
+}
+
+static void a_restore_undoes_any_random_changes(void)
+{
+	for (uint64_t seed = 1; seed <= 100; seed++)
+		fsc_run_on(fsx_new(4, seed), restore_random_changes);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_diff_trusts_no_times),
 	CHECK_TEST(a_renamed_directory_is_one_change),
@@ -593,5 +644,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_diff_of_snapshots_visits_only_changed_names),
 	CHECK_TEST(two_histories_may_share_a_data_version),
 	CHECK_TEST(a_scope_never_changes_a_diff_of_random_histories),
+	CHECK_TEST(a_restore_undoes_any_random_changes),
 };
 CHECK_MAIN(tests)

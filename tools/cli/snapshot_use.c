@@ -21,6 +21,17 @@ int snapshot_failure(struct cli_session *s, int err, const struct msg *m)
 	return code;
 }
 
+bool snapshot_explain_loss(struct cli_session *s, uint64_t id, struct msg *m)
+{
+	struct kv_snap snap;
+	struct msg why;
+
+	if (id == 0 || kv_snap_find_id(s->client, id, &snap, &why) != ERR_NOT_FOUND)
+		return false;
+	msg_set(m, 0, "the snapshot was deleted or broken meanwhile: see `paxfs snapshot ls`");
+	return true;
+}
+
 int snapshot_open(struct cli_session *s, const char *name, struct snapshot_tree *out)
 {
 	struct fs_backend backend;

@@ -8,6 +8,10 @@
 /* The one line for an error of kv/snapshots.h, with its message. Returns the exit code. */
 int snapshot_failure(struct cli_session *s, int err, const struct msg *m);
 
+/* ERR_STALE has many causes. If the catalog shows that snapshot @id is deleted or broken, this
+ * replaces @m, and returns true. */
+bool snapshot_explain_loss(struct cli_session *s, uint64_t id, struct msg *m);
+
 struct snapshot_tree { /* must not move while it is open */
 	struct kv_pinned pinned;
 	struct fs *fs; /* the caller's to fs_close; NULL after a failure */

@@ -11,7 +11,7 @@ no_snapshot() { [ -z "$(snapshots)" ]; }
 has_snapshot() { snapshots | grep -q '^backup-'; }
 cleanup_both() {
 	[ ! -d "$OTHER/data" ] || "$PAXFS" local down --force --data "$OTHER/data" >/dev/null 2>&1
-	umount "$T/small" 2>/dev/null
+	umount "$T/small" "$T/young" 2>/dev/null
 	cleanup
 }
 CLEANUP=cleanup_both
@@ -436,6 +436,23 @@ test_an_interrupted_backup_leaves_nothing() {
 	# This spares the minute until the session expires.
 	"$PAXFS" clients --evict "$("$PAXFS" clients -o json | jq -r '.[] | select(.name == "paxfs command").id')"
 	until_true 60 no_snapshot
+}
+
+test_only_a_lost_snapshot_is_called_deleted() {
+	export_store
+	cd "$T"
+	head -c 24M /dev/zero >"$MNT/ahead" # more than the backup reads ahead
+	"$PAXFS" snapshot create doomed
+	rm "$MNT/ahead"
+	mkdir "$MNT/young" young
+	"$PAXFS" mount "$PAXFS_ENDPOINTS" young -o subdir=/young
+	refused "no such directory" "$PAXFS" backup no --snapshot doomed --path "$T/young"
+	refused "does not have the mount's directory" "$PAXFS" snapshot diff doomed --path "$T/young"
+	umount young
+	mkfifo slow
+	refused "deleted or broken meanwhile" "$PAXFS" backup slow --snapshot doomed &
+	{ head -c 1; "$PAXFS" snapshot rm doomed; cat; } <slow >/dev/null
+	wait $!
 }
 
 other_down() { "$PAXFS" local down --force --data "$OTHER/data"; }

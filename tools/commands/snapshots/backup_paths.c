@@ -53,7 +53,7 @@ int backup_find_top(const struct mounted_path *p, struct backup_job *j, struct m
 	else
 		err = find_directory(j->fs, p->key + p->top_len, &j->top, &missing, m);
 	if (err == ERR_STALE || missing.len > 0)
-		return msg_set(m, ERR_NOT_FOUND, "%s: no such directory", p->typed);
+		return msg_set(m, err ? err : ERR_NOT_FOUND, "%s: no such directory", p->typed);
 	return err;
 }
 

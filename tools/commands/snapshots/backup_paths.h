@@ -5,7 +5,7 @@
 #include "tools/backup/backup.h"
 #include "tools/cli/mounted.h"
 
-/* Sets j->top. */
+/* Sets j->top. ERR_STALE: the directory is missing, or the whole snapshot. */
 int backup_find_top(const struct mounted_path *p, struct backup_job *j, struct msg *m);
 /* Moves *@dir, and sets *@name, as fs_tree_maker_new takes them. The name points into @into. */
 int backup_find_target(struct fs *fs, const char *into, bool is_dir, fs_ino *dir,

@@ -377,7 +377,7 @@ static int write_archive(struct backup_args *a, struct cli_session *s,
 		err = backup_write(j, m);
 	fs_close(j->fs);
 	if (err == ERR_STALE)
-		msg_set(m, err, "snapshot %s was removed during the backup", snap->name);
+		(void)snapshot_explain_loss(s, snap->id, m);
 	return err;
 }
 

@@ -124,10 +124,13 @@ static int open_old(struct cli_session *s, const struct snapshot_args *a, const 
 {
 	int err, rc = snapshot_open(s, name, tree);
 	struct fs_attr root;
+	struct msg m;
 
 	if (rc != CLI_OK || a->root == FS_ROOT_INO)
 		return rc;
 	err = fs_getattr(tree->fs, a->root, &root);
+	if (err == ERR_STALE && snapshot_explain_loss(s, tree->pinned.id, &m))
+		return cli_error(CLI_FAILED, "%s", m.text);
 	if (err == ERR_STALE)
 		return cli_error(CLI_FAILED, "%s: snapshot %s does not have the mount's directory",
 				 a->path, name);
@@ -170,9 +173,12 @@ void snapshot_trees_close(struct snapshot_trees *t)
 
 int snapshot_trees_fail(struct snapshot_trees *t, const char *path, int err, const struct msg *m)
 {
+	struct msg loss;
+
 	progress_line_clear(&t->line);
-	if (err == ERR_STALE)
-		return cli_error(CLI_FAILED, "the snapshot was deleted meanwhile");
+	if (err == ERR_STALE && (snapshot_explain_loss(t->s, t->old.pinned.id, &loss) ||
+				 snapshot_explain_loss(t->s, t->new.pinned.id, &loss)))
+		return cli_error(CLI_FAILED, "%s", loss.text);
 	if (err == ERR_INTERRUPTED || cli_exit_code(err) == CLI_UNREACHABLE)
 		return cli_store_error(t->s, NULL, err);
 	return cli_error(CLI_FAILED, "/%s: %s", path, m->text);

@@ -1,4 +1,4 @@
-/* `paxfs backup` and `paxfs restore`. */
+/* `paxfs backup`, and the parts that `paxfs restore` shares with it. */
 #include <stdio.h>
 #include <unistd.h>
 
@@ -9,18 +9,13 @@
 #include "kv/snapshot_stamp.h"
 #include "kv/snapshots.h"
 #include "observe/health/status_size.h"
-#include "tools/backup/archive_files.h"
-#include "tools/backup/backup_dir.h"
-#include "tools/cli/mounted.h"
 #include "tools/cli/queue_watch.h"
 #include "tools/cli/snapshot_use.h"
 #include "tools/commands/commands.h"
 #include "tools/commands/snapshots/backup_paths.h"
 #include "tools/commands/snapshots/backup_report.h"
-#include "tools/commands/snapshots/omissions.h"
+#include "tools/commands/snapshots/cmd_backup.h"
 #include "tools/output/json_out.h"
-#include "tools/output/progress_line.h"
-#include "tools/output/screen.h"
 
 static const char backup_help[] =
 	"usage: paxfs backup FILE|- [--base EARLIER_FILE] [--snapshot NAME]\n"
@@ -32,44 +27,10 @@ static const char backup_help[] =
 	"paxfs-backup@DIR.timer runs the second form every night.\n"
 	"Exit status 4: the archive is usable, but omits the entries that are named.\n\n";
 
-static const char restore_help[] =
-	"usage: paxfs restore DIR | FULL [INCREMENTAL...] [--path PATH] [--into PATH]\n"
-	"                     [--skip-damaged]\n\n"
-	"Checks the archives of paxfs backup, then makes the files of the last one in an\n"
-	"empty directory. It never replaces a file. To restore from a snapshot, see paxfs\n"
-	"snapshot. Exit status 4: the backup omits the entries that are named.\n"
-	"DIR is a directory of backup --dir, and stands for its newest backup. A folder\n"
-	"or one archive in it selects another backup.\n\n";
-
 #define FULL_EVERY 7u
 #define TICK_NS	   (100 * NS_PER_MS)
 #define SILENCE_NS NS_PER_S /* before the first line of progress */
 #define SLOT_SHIFT 48u	    /* a backup's id begins with the slot of its witness */
-
-struct backup_args {
-	struct cli_client_options o;
-	const char *command, *target, *base, *snapshot, *into, *compression, *path;
-	const char *const *words;
-	uint32_t word_count;
-	struct mounted_path found;  /* of `into`, or of the `path` of a backup */
-	char key[BACKUP_PATH_SIZE]; /* `path`, as "a/b" */
-	bool verify, quiet, shows, skips, blocks;
-	json_t *damaged;	   /* the files that a restore has left out; or NULL */
-	struct backup_file *files; /* that are read */
-	uint32_t count;
-	struct archive_output *output;
-	struct omissions omissions;
-	struct backup_chains chains; /* that are read */
-	struct backup_dir dir;	     /* of --dir */
-	uint32_t full_every;
-	json_t *archives, *removed;
-
-	struct backup_progress progress;
-	struct progress_line line;
-	const char *doing;
-	uint64_t total; /* bytes of that; 0: unknown */
-	uint64_t began_ns, ticked_ns;
-};
 
 /* ---- progress and results ---- */
 
@@ -99,7 +60,7 @@ static int tick(struct backup_progress *p)
 	return fiber_self() ? fiber_sleep(1) : 0; /* the loop renews the session, and hears signals */
 }
 
-static void on_omission(struct backup_progress *p, const char *path, enum fs_tree_flaw why)
+void backup_on_omission(struct backup_progress *p, const char *path, enum fs_tree_flaw why)
 {
 	struct backup_args *a = container_of(p, struct backup_args, progress);
 
@@ -107,7 +68,7 @@ static void on_omission(struct backup_progress *p, const char *path, enum fs_tre
 	omissions_add(&a->omissions, path, why);
 }
 
-static struct backup_progress *phase(struct backup_args *a, const char *doing, uint64_t total)
+struct backup_progress *backup_phase(struct backup_args *a, const char *doing, uint64_t total)
 {
 	a->progress = (struct backup_progress){.tick = tick};
 	a->doing = doing;
@@ -115,21 +76,19 @@ static struct backup_progress *phase(struct backup_args *a, const char *doing, u
 	return &a->progress;
 }
 
-/* Adds the open archives to those of earlier calls. */
-static void list_archives(struct backup_args *a)
+void backup_note_archives(struct backup_args *a)
 {
 	for (uint32_t i = 0; i < a->count; i++)
 		if (a->files[i].head.id)
 			json_array_append_new(a->archives, backup_describe_json(&a->files[i]));
 }
 
-static json_t *archives_json(const struct backup_args *a)
+json_t *backup_archives_json(const struct backup_args *a)
 {
 	return omissions_json(&a->omissions, json_pack("{sO}", "archives", a->archives));
 }
 
-/* @s may be NULL. */
-static int failure(struct backup_args *a, struct cli_session *s, int err, const struct msg *m)
+int backup_failure(struct backup_args *a, struct cli_session *s, int err, const struct msg *m)
 {
 	progress_line_clear(&a->line);
 	if (err == ERR_CORRUPT && a->chains.count > 0 && !a->verify)
@@ -157,7 +116,8 @@ static int without_manifest(struct backup_args *a, int err, bool is_last, struct
 	return err;
 }
 
-static int open_archives(struct backup_args *a, const char *const *paths, uint32_t count, struct msg *m)
+int backup_open_archives(struct backup_args *a, const char *const *paths, uint32_t count,
+			 struct msg *m)
 {
 	int err = 0;
 
@@ -171,7 +131,7 @@ static int open_archives(struct backup_args *a, const char *const *paths, uint32
 			msg_add(m, "; --skip-damaged reads on");
 		if (err)
 			return err;
-		err = backup_open(f, phase(a, "checking the manifest", 0), m);
+		err = backup_open(f, backup_phase(a, "checking the manifest", 0), m);
 		if (err)
 			err = without_manifest(a, err, a->count + 1 == count, m);
 		else if (f->state == BACKUP_DAMAGED && a->base)
@@ -180,7 +140,7 @@ static int open_archives(struct backup_args *a, const char *const *paths, uint32
 	return err;
 }
 
-static int open_chain(struct backup_args *a, const struct backup_chain *c, struct msg *m)
+int backup_open_chain(struct backup_args *a, const struct backup_chain *c, struct msg *m)
 {
 	int err = backup_chain_check_names(c, m);
 
@@ -190,10 +150,10 @@ static int open_chain(struct backup_args *a, const struct backup_chain *c, struc
 		msg_add(m, "; --skip-damaged restores the intact files");
 		return err;
 	}
-	return open_archives(a, (const char *const *)c->archives, c->count, m);
+	return backup_open_archives(a, (const char *const *)c->archives, c->count, m);
 }
 
-static void close_archives(struct backup_args *a)
+void backup_close_archives(struct backup_args *a)
 {
 	while (a->count > 0)
 		archive_input_close(&a->files[--a->count]);
@@ -201,7 +161,7 @@ static void close_archives(struct backup_args *a)
 	a->files = NULL;
 }
 
-static void on_damage(void *ctx, const char *path, const struct backup_file *archive, bool certain)
+void backup_on_damage(void *ctx, const char *path, const struct backup_file *archive, bool certain)
 {
 	struct backup_args *a = ctx;
 	json_t *o;
@@ -219,32 +179,32 @@ static void on_damage(void *ctx, const char *path, const struct backup_file *arc
 	json_array_append_new(a->damaged, o);
 }
 
-static struct backup_selection select_in(struct backup_args *a, struct backup_file *files,
-					 uint32_t count)
+struct backup_selection backup_select(struct backup_args *a, struct backup_file *files,
+				      uint32_t count)
 {
 	return (struct backup_selection){.files = files,
 					 .count = count,
 					 .path = a->key,
 					 .progress = &a->progress,
-					 .damaged = on_damage,
+					 .damaged = backup_on_damage,
 					 .ctx = a};
 }
 
-static int check_archives(struct backup_args *a, struct msg *m)
+int backup_check_archives(struct backup_args *a, struct msg *m)
 {
 	uint64_t total = 0;
 
 	for (uint32_t i = 0; i < a->count; i++)
 		total += a->files[i].size;
-	phase(a, "checking", total)->omitted = a->verify ? on_omission : NULL;
+	backup_phase(a, "checking", total)->omitted = a->verify ? backup_on_omission : NULL;
 	return backup_verify(a->files, a->count, &a->progress, m);
 }
 
 static void name_damage(struct backup_args *a, struct backup_file *f)
 {
-	struct backup_selection own = select_in(a, f, 1);
+	struct backup_selection own = backup_select(a, f, 1);
 
-	phase(a, "looking for damaged files", f->head.stored_bytes);
+	backup_phase(a, "looking for damaged files", f->head.stored_bytes);
 	if (backup_survey(&own, NULL) != 0 || own.left_out > 0)
 		return;
 	progress_line_clear(&a->line);
@@ -256,22 +216,23 @@ static void name_damage(struct backup_args *a, struct backup_file *f)
 static int verify_chain(struct backup_args *a, const struct backup_chain *c)
 {
 	struct msg m = {""};
-	int err = c ? open_chain(a, c, &m) : open_archives(a, a->words, a->word_count, &m);
+	int err = c ? backup_open_chain(a, c, &m)
+		    : backup_open_archives(a, a->words, a->word_count, &m);
 
 	if (!err && (c || a->count > 1))
 		err = backup_check_order(a->files, a->count, &m);
 	if (err)
-		return failure(a, NULL, err, &m);
-	err = check_archives(a, &m);
+		return backup_failure(a, NULL, err, &m);
+	err = backup_check_archives(a, &m);
 	if (c && (!err || err == ERR_CORRUPT))
 		backup_chain_mark(c, err != 0);
 	for (uint32_t i = 0; err == ERR_CORRUPT && i < a->count; i++)
 		if (a->files[i].state == BACKUP_DAMAGED)
 			name_damage(a, &a->files[i]);
 	if (err)
-		return failure(a, NULL, err, &m);
+		return backup_failure(a, NULL, err, &m);
 	progress_line_clear(&a->line);
-	list_archives(a);
+	backup_note_archives(a);
 	for (uint32_t i = 0; i < a->count && !a->quiet && !a->o.json; i++)
 		backup_describe(stdout, &a->files[i], a->files[i].head.omissions ? "" : "intact ");
 	a->omissions.count = a->files[a->count - 1].head.omissions;
@@ -282,7 +243,7 @@ static int verify(struct backup_args *a)
 {
 	struct msg m = {""};
 	int err = a->word_count == 1 ? backup_chains_find(a->words[0], &a->chains, &m) : 0;
-	int rc = err ? failure(a, NULL, err, &m) : CLI_OK;
+	int rc = err ? backup_failure(a, NULL, err, &m) : CLI_OK;
 
 	if (!err && a->chains.count == 0)
 		rc = verify_chain(a, NULL);
@@ -290,18 +251,17 @@ static int verify(struct backup_args *a)
 		int found = verify_chain(a, &a->chains.v[i]);
 
 		rc = found == CLI_OK || rc == CLI_FAILED ? rc : found;
-		close_archives(a);
+		backup_close_archives(a);
 	}
 	if (a->o.json && json_array_size(a->archives) > 0 &&
-	    json_print(archives_json(a), JSON_COMPACT) != CLI_OK)
+	    json_print(backup_archives_json(a), JSON_COMPACT) != CLI_OK)
 		return CLI_FAILED;
 	return cli_flush(rc);
 }
 
 /* ---- paths ---- */
 
-/* Sets a->key. -1: go on. */
-static int take_key(struct backup_args *a, const char *path)
+int backup_take_key(struct backup_args *a, const char *path)
 {
 	size_t len = 0, part;
 
@@ -453,7 +413,7 @@ static int open_dir(struct backup_args *a, struct cli_session *s, struct msg *m)
 
 	a->dir.warn = on_warning;
 	a->dir.removed = on_removed;
-	a->dir.progress = phase(a, "checking", 0);
+	a->dir.progress = backup_phase(a, "checking", 0);
 	err = backup_dir_begin(&a->dir, kv_client_layout(s->client)->cluster, m);
 	return err ? err : archive_output_open(a->dir.unfinished, a->compression, &a->output, m);
 }
@@ -495,12 +455,12 @@ static int run_backup(struct cli_session *s, void *ctx)
 	if (rc != CLI_OK)
 		return rc;
 	if (a->dir.path && (err = open_dir(a, s, &m)) != 0)
-		return failure(a, s, err, &m);
+		return backup_failure(a, s, err, &m);
 	j.base = a->base ? a->files : a->dir.base;
 	j.scratch = archive_output_scratch(a->output);
 	j.ctx = a->output;
-	j.progress = phase(a, "backing up", 0);
-	a->progress.omitted = on_omission;
+	j.progress = backup_phase(a, "backing up", 0);
+	a->progress.omitted = backup_on_omission;
 	memcpy(j.head.path, a->key, sizeof(j.head.path));
 	err = archive_output_begin(a->output, s->loop, &m);
 	if (!err)
@@ -510,101 +470,17 @@ static int run_backup(struct cli_session *s, void *ctx)
 	progress_line_clear(&a->line);
 	if (!err && j.base)
 		backup_explain_size(&j);
-	phase(a, "checking", 0);
+	backup_phase(a, "checking", 0);
 	if (!err && a->dir.path)
 		err = backup_dir_add(&a->dir, &j.head, &m);
 	if (!err && a->dir.path)
 		err = backup_dir_prune(&a->dir, &m);
-	return err ? failure(a, s, err, &m) : conclude_backup(a, s, &j);
-}
-
-/* ---- restore ---- */
-
-/* With --path, only the selected data must be intact. */
-static int refuse_damage(struct backup_args *a, struct msg *m)
-{
-	struct backup_selection needed = select_in(a, a->files, a->count);
-	int err, found = a->path ? 0 : check_archives(a, m);
-
-	if (!a->path && found != ERR_CORRUPT)
-		return found;
-	phase(a, "checking files", 0);
-	err = backup_survey(&needed, m);
-	if (err || (!found && !needed.left_out))
-		return err;
-	if (!found)
-		msg_set(m, 0, "the backup of %s is damaged", a->path);
-	msg_add(m, "; --skip-damaged restores %s",
-		needed.left_out ? "the other files" : "all files");
-	return ERR_CORRUPT;
-}
-
-static int tell_restored(struct backup_args *a, const struct backup_selection *made)
-{
-	char size[16];
-	int rc = CLI_OK;
-
-	progress_line_clear(&a->line);
-	list_archives(a);
-	if (a->o.json) {
-		json_t *o = archives_json(a);
-
-		json_put_text(o, "into", a->into);
-		json_object_set_new(o, "entries", json_integer((json_int_t)made->entries));
-		json_object_set_new(o, "bytes", json_integer((json_int_t)made->bytes));
-		json_object_set(o, "damaged", a->damaged);
-		rc = json_print(o, JSON_COMPACT);
-	} else if (!a->quiet && !a->path && !made->left_out) {
-		backup_describe(stdout, &a->files[a->count - 1], "restored ");
-	} else if (!a->quiet) {
-		status_size(size, made->bytes);
-		screen_put(stdout, a->into, SCREEN_ANY);
-		printf(": restored %llu %s, %s of data\n", (unsigned long long)made->entries,
-		       made->entries == 1 ? "entry" : "entries", size);
-	}
-	rc = omissions_conclude(&a->omissions, &a->files[a->count - 1], rc);
-	if (!made->left_out)
-		return rc;
-	return cli_error(CLI_FAILED, "left out %llu damaged %s", (unsigned long long)made->left_out,
-			 made->left_out == 1 ? "file" : "files");
-}
-
-static int run_restore(struct cli_session *s, void *ctx)
-{
-	struct backup_args *a = ctx;
-	struct backup_selection wanted = select_in(a, a->files, a->count);
-	struct slice name = {0};
-	struct msg m = {""};
-	fs_ino dir = FS_ROOT_INO;
-	int err, rc = s->role == KV_ROLE_READER ? cli_lacks_role(s, "mount or admin")
-						: mounted_verify(s, &a->found);
-
-	if (rc != CLI_OK)
-		return rc;
-	wanted.damaged = NULL;
-	phase(a, "reading the manifest", 0);
-	err = backup_survey(&wanted, &m);
-	if (!err)
-		err = backup_find_target(s->fs, a->found.key, wanted.is_dir, &dir, &name, &m);
-	if (!err && !a->skips)
-		err = refuse_damage(a, &m);
-	if (err)
-		return failure(a, s, err, &m);
-	wanted.damaged = a->skips ? on_damage : NULL;
-	a->damaged = a->o.json ? json_array() : NULL;
-	phase(a, "restoring", wanted.bytes)->omitted = on_omission;
-	err = backup_restore(&wanted, s->fs, dir, name, &m);
-	if (err)
-		msg_wrap(&m, err, "restore into %s is incomplete", a->into);
-	if (err == ERR_NOSPACE)
-		snapshot_advise(s, &m);
-	return err ? failure(a, s, err, &m) : tell_restored(a, &wanted);
+	return err ? backup_failure(a, s, err, &m) : conclude_backup(a, s, &j);
 }
 
 /* ---- options ---- */
 
-/* -1: go on; else the exit status. */
-static int parse(struct backup_args *a, int argc, char **argv, const char *help)
+int backup_parse(struct backup_args *a, int argc, char **argv, const char *help)
 {
 	const struct cli_option options[] = {
 		{"--dir DIR", "add a backup to this directory, and choose its base",
@@ -655,10 +531,10 @@ static int parse(struct backup_args *a, int argc, char **argv, const char *help)
 	return l.count || a->dir.path ? -1 : cli_usage(a->command, "name an archive");
 }
 
-static int release(struct backup_args *a, int rc)
+int backup_release(struct backup_args *a, int rc)
 {
 	archive_output_free(a->output);
-	close_archives(a);
+	backup_close_archives(a);
 	backup_chains_release(&a->chains);
 	backup_dir_release(&a->dir);
 	json_decref(a->archives);
@@ -691,13 +567,13 @@ static int backup(struct backup_args *a, const char *const *words, uint32_t coun
 	a->target = count ? words[0] : NULL;
 	a->o.finishes = true;
 	if (a->base)
-		err = open_archives(a, &a->base, 1, &m);
+		err = backup_open_archives(a, &a->base, 1, &m);
 	if (!err)
 		err = a->target ? archive_output_open(a->target, a->compression, &a->output, &m)
 				: backup_dir_lock(&a->dir, &m);
 	if (!err && a->target)
 		backup_warn_of_name(a->target, a->compression);
-	return err ? failure(a, NULL, err, &m) : cli_run(&a->o, CLI_CLIENT, run_backup, a);
+	return err ? backup_failure(a, NULL, err, &m) : cli_run(&a->o, CLI_CLIENT, run_backup, a);
 }
 
 /* -1: go on. */
@@ -706,68 +582,17 @@ static int take_top(struct backup_args *a)
 	int rc = mounted_resolve(a->path, MOUNTED_FOLLOW, &a->found);
 
 	mounted_choose_store(&a->found, &a->o);
-	return rc == CLI_OK ? take_key(a, a->found.key) : rc;
+	return rc == CLI_OK ? backup_take_key(a, a->found.key) : rc;
 }
 
 int cmd_backup(int argc, char **argv)
 {
 	struct backup_args a = {.command = "backup"};
-	int rc = parse(&a, argc, argv, backup_help);
+	int rc = backup_parse(&a, argc, argv, backup_help);
 
 	if (rc < 0 && a.path)
 		rc = take_top(&a);
 	if (rc < 0)
 		rc = backup(&a, a.words, a.word_count);
-	return release(&a, rc);
-}
-
-/* -1: go on. The working directory does not choose the store: backups often go into another one. */
-static int take_into(struct backup_args *a)
-{
-	int rc;
-
-	if (!*a->into)
-		return cli_usage("restore", "--into needs a path");
-	rc = mounted_resolve(a->into, MOUNTED_REFUSE, &a->found);
-	if (a->into[0] == '/')
-		mounted_choose_store(&a->found, &a->o);
-	return rc == CLI_OK ? -1 : rc;
-}
-
-static int open_named(struct backup_args *a, struct msg *m)
-{
-	int err = a->word_count == 1 ? backup_chains_find(a->words[0], &a->chains, m) : 0;
-
-	if (!err && a->word_count == 1 && a->chains.count == 0)
-		err = backup_chains_end_at(a->words[0], &a->chains, m);
-	if (err || a->chains.count == 0)
-		return err ? err : open_archives(a, a->words, a->word_count, m);
-	if (backup_tell_of_stores(&a->chains))
-		return msg_set(m, ERR_EXISTS, "%s has backups of several stores: name one of the "
-			       "archives above, which are the newest of each store", a->words[0]);
-	return open_chain(a, &a->chains.v[a->chains.count - 1], m);
-}
-
-int cmd_restore(int argc, char **argv)
-{
-	struct backup_args a = {.command = "restore"};
-	int err, rc = parse(&a, argc, argv, restore_help);
-	struct msg m = {""};
-
-	if (rc < 0 && a.path)
-		rc = take_key(&a, a.path);
-	if (rc < 0 && a.into)
-		rc = take_into(&a);
-	if (rc >= 0)
-		return release(&a, rc);
-	err = open_named(&a, &m);
-	if (!err)
-		err = backup_check_order(a.files, a.count, &m);
-	if (!err && !a.into) {
-		const char *top = a.files[a.count - 1].head.path;
-
-		a.into = a.found.key =
-			mem_must_printf("/%s%s%s", top, *top && *a.key ? "/" : "", a.key);
-	}
-	return release(&a, err ? failure(&a, NULL, err, &m) : cli_run(&a.o, CLI_FS, run_restore, &a));
+	return backup_release(&a, rc);
 }

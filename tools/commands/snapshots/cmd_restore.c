@@ -1,0 +1,154 @@
+/* `paxfs restore`. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "observe/health/status_size.h"
+#include "tools/cli/snapshot_use.h"
+#include "tools/commands/commands.h"
+#include "tools/commands/snapshots/backup_paths.h"
+#include "tools/commands/snapshots/backup_report.h"
+#include "tools/commands/snapshots/cmd_backup.h"
+#include "tools/output/screen.h"
+
+static const char restore_help[] =
+	"usage: paxfs restore DIR | FULL [INCREMENTAL...] [--path PATH] [--into PATH]\n"
+	"                     [--skip-damaged]\n\n"
+	"Checks the archives of paxfs backup, then makes the files of the last one in an\n"
+	"empty directory. It never replaces a file. To restore from a snapshot, see paxfs\n"
+	"snapshot. Exit status 4: the backup omits the entries that are named.\n"
+	"DIR is a directory of backup --dir, and stands for its newest backup. A folder\n"
+	"or one archive in it selects another backup.\n\n";
+
+/* With --path, only the selected data must be intact. */
+static int refuse_damage(struct backup_args *a, struct msg *m)
+{
+	struct backup_selection needed = backup_select(a, a->files, a->count);
+	int err, found = a->path ? 0 : backup_check_archives(a, m);
+
+	if (!a->path && found != ERR_CORRUPT)
+		return found;
+	backup_phase(a, "checking files", 0);
+	err = backup_survey(&needed, m);
+	if (err || (!found && !needed.left_out))
+		return err;
+	if (!found)
+		msg_set(m, 0, "the backup of %s is damaged", a->path);
+	msg_add(m, "; --skip-damaged restores %s",
+		needed.left_out ? "the other files" : "all files");
+	return ERR_CORRUPT;
+}
+
+static int tell_restored(struct backup_args *a, const struct backup_selection *made)
+{
+	char size[16];
+	int rc = CLI_OK;
+
+	progress_line_clear(&a->line);
+	backup_note_archives(a);
+	if (a->o.json) {
+		json_t *o = backup_archives_json(a);
+
+		json_put_text(o, "into", a->into);
+		json_object_set_new(o, "entries", json_integer((json_int_t)made->entries));
+		json_object_set_new(o, "bytes", json_integer((json_int_t)made->bytes));
+		json_object_set(o, "damaged", a->damaged);
+		rc = json_print(o, JSON_COMPACT);
+	} else if (!a->quiet && !a->path && !made->left_out) {
+		backup_describe(stdout, &a->files[a->count - 1], "restored ");
+	} else if (!a->quiet) {
+		status_size(size, made->bytes);
+		screen_put(stdout, a->into, SCREEN_ANY);
+		printf(": restored %llu %s, %s of data\n", (unsigned long long)made->entries,
+		       made->entries == 1 ? "entry" : "entries", size);
+	}
+	rc = omissions_conclude(&a->omissions, &a->files[a->count - 1], rc);
+	if (!made->left_out)
+		return rc;
+	return cli_error(CLI_FAILED, "left out %llu damaged %s", (unsigned long long)made->left_out,
+			 made->left_out == 1 ? "file" : "files");
+}
+
+static int run_restore(struct cli_session *s, void *ctx)
+{
+	struct backup_args *a = ctx;
+	struct backup_selection wanted = backup_select(a, a->files, a->count);
+	struct slice name = {0};
+	struct msg m = {""};
+	fs_ino dir = FS_ROOT_INO;
+	int err, rc = s->role == KV_ROLE_READER ? cli_lacks_role(s, "mount or admin")
+						: mounted_verify(s, &a->found);
+
+	if (rc != CLI_OK)
+		return rc;
+	wanted.damaged = NULL;
+	backup_phase(a, "reading the manifest", 0);
+	err = backup_survey(&wanted, &m);
+	if (!err)
+		err = backup_find_target(s->fs, a->found.key, wanted.is_dir, &dir, &name, &m);
+	if (!err && !a->skips)
+		err = refuse_damage(a, &m);
+	if (err)
+		return backup_failure(a, s, err, &m);
+	wanted.damaged = a->skips ? backup_on_damage : NULL;
+	a->damaged = a->o.json ? json_array() : NULL;
+	backup_phase(a, "restoring", wanted.bytes)->omitted = backup_on_omission;
+	err = backup_restore(&wanted, s->fs, dir, name, &m);
+	if (err)
+		msg_wrap(&m, err, "restore into %s is incomplete", a->into);
+	if (err == ERR_NOSPACE)
+		snapshot_advise(s, &m);
+	return err ? backup_failure(a, s, err, &m) : tell_restored(a, &wanted);
+}
+
+/* -1: go on. The working directory does not choose the store: backups often go into another one. */
+static int take_into(struct backup_args *a)
+{
+	int rc;
+
+	if (!*a->into)
+		return cli_usage("restore", "--into needs a path");
+	rc = mounted_resolve(a->into, MOUNTED_REFUSE, &a->found);
+	if (a->into[0] == '/')
+		mounted_choose_store(&a->found, &a->o);
+	return rc == CLI_OK ? -1 : rc;
+}
+
+static int open_named(struct backup_args *a, struct msg *m)
+{
+	int err = a->word_count == 1 ? backup_chains_find(a->words[0], &a->chains, m) : 0;
+
+	if (!err && a->word_count == 1 && a->chains.count == 0)
+		err = backup_chains_end_at(a->words[0], &a->chains, m);
+	if (err || a->chains.count == 0)
+		return err ? err : backup_open_archives(a, a->words, a->word_count, m);
+	if (backup_tell_of_stores(&a->chains))
+		return msg_set(m, ERR_EXISTS,
+			       "%s has backups of several stores: name one of the "
+			       "archives above, which are the newest of each store",
+			       a->words[0]);
+	return backup_open_chain(a, &a->chains.v[a->chains.count - 1], m);
+}
+
+int cmd_restore(int argc, char **argv)
+{
+	struct backup_args a = {.command = "restore"};
+	int err, rc = backup_parse(&a, argc, argv, restore_help);
+	struct msg m = {""};
+
+	if (rc < 0 && a.path)
+		rc = backup_take_key(&a, a.path);
+	if (rc < 0 && a.into)
+		rc = take_into(&a);
+	if (rc >= 0)
+		return backup_release(&a, rc);
+	err = open_named(&a, &m);
+	if (!err)
+		err = backup_check_order(a.files, a.count, &m);
+	if (!err && !a.into) {
+		const char *top = a.files[a.count - 1].head.path;
+
+		a.into = a.found.key =
+			mem_must_printf("/%s%s%s", top, *top && *a.key ? "/" : "", a.key);
+	}
+	return backup_release(&a, err ? backup_failure(&a, NULL, err, &m)
+				      : cli_run(&a.o, CLI_FS, run_restore, &a));
+}

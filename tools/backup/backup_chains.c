@@ -65,6 +65,14 @@ char *backup_archive_path(const char *chain, const struct backup_file *f)
 	return mem_must_printf("%s/%03u-%s.tar%s", chain, f->head.sequence, date, suffix);
 }
 
+int backup_compare_dates(const char *a, const char *b)
+{
+	size_t skipped = strlen("/000-");
+
+	return strncmp(strrchr(a, '/') + skipped, strrchr(b, '/') + skipped,
+		       strlen("2000-01-01T0000"));
+}
+
 /* ---- listing ---- */
 
 struct listing {
@@ -104,8 +112,14 @@ static int take_archive(struct listing *l, const char *path, const char *name, s
 	struct backup_chain *c = &l->chain;
 
 	(void)m;
+	if (sequence > l->last)
+		return 0;
+	if (!c->latest || backup_compare_dates(path, c->latest) >= 0) {
+		mem_free(c->latest);
+		c->latest = mem_must_strdup(path);
+	}
 	c->has_twins |= sequence < c->count;
-	if (sequence < c->count || sequence > l->last)
+	if (sequence < c->count)
 		return 0;
 	c->archives = mem_must_realloc(c->archives, sizeof(*c->archives) * (sequence + 1));
 	while (c->count < sequence)
@@ -188,6 +202,7 @@ void backup_chains_release(struct backup_chains *all)
 		for (uint32_t k = 0; k < all->v[i].count; k++)
 			mem_free(all->v[i].archives[k]);
 		mem_free(all->v[i].archives);
+		mem_free(all->v[i].latest);
 		mem_free(all->v[i].path);
 	}
 	mem_free(all->v);

@@ -13,6 +13,7 @@ struct backup_chain { /* owns its strings */
 	char **archives; /* paths by sequence. NULL: that one is missing; never the last */
 	uint32_t count;
 	bool has_twins; /* two archives have one sequence */
+	char *latest;	/* the archive with the latest date in its name; it may be a twin */
 };
 
 struct backup_chains {		/* zero-initialise, and release after errors, too */
@@ -28,6 +29,8 @@ int backup_chains_find(const char *path, struct backup_chains *out, struct msg *
 /* If @path is named as an incremental archive of a chain: that chain, up to @path. */
 int backup_chains_end_at(const char *path, struct backup_chains *out, struct msg *m);
 void backup_chains_release(struct backup_chains *all);
+
+int backup_compare_dates(const char *a, const char *b); /* in the paths of two archives */
 
 /* Among those of its store. */
 bool backup_chain_is_newest(const struct backup_chains *all, const struct backup_chain *c);

@@ -229,6 +229,23 @@ test_a_new_store_leaves_the_lost_one_alone() {
 	diff -r {"$lost","${new%/chain*}"}/chain-000001
 }
 
+test_a_copy_of_two_disks_needs_a_choice() {
+	local later
+	begin
+	nights 2 --full-every 1 --keep 1
+	mv d both
+	mkdir d
+	nights 2
+	cp -a d/* both
+	later=$(echo both/*/*1/001-*)
+	refuses 1 'name one of the archives above' "$PAXFS" restore both --into copy
+	grep "^$later: incremental" "$T/refusal"
+	grep '^both/.*/chain-000002/000-.*: full' "$T/refusal"
+	restores "$A/night" "$later"
+	for n in 0 1; do touch "${later%/*}/00$n-2000-01-01T0000Z.tar"; done # these sort first
+	refuses 1 "^$later: incremental" "$PAXFS" restore both --into copy
+}
+
 test_a_standby() {
 	begin
 	site_up b --nodes 1 --groups 1 --standby
@@ -273,7 +290,8 @@ test_old_disks_and_a_wrong_clock() {
 	site_up a
 	nights 1 --keep 2
 	has 1/0 1/1 2/0
-	restores "$A/night" d
+	refuses 1 'a clock was wrong' "$PAXFS" restore d --into copy
+	restores "$A/night" d/*/*2
 	nights 1 --keep 2
 	has 2/0 2/1
 }

@@ -1,5 +1,6 @@
 #include "tools/commands/snapshots/backup_report.h"
 
+#include "base/err.h"
 #include "observe/health/status_size.h"
 #include "tools/backup/archive_files.h"
 #include "tools/cli/cli.h"
@@ -102,30 +103,67 @@ void backup_warn_of_name(const char *target, const char *compression)
 			  target, promised);
 }
 
+static int read_head(const char *path, struct backup_file *f, struct msg *m)
+{
+	int err = archive_input_open(path, false, f, m);
+
+	if (err)
+		return err;
+	err = backup_open(f, &(struct backup_progress){0}, m);
+	archive_input_close(f);
+	return err;
+}
+
 static void tell_of_archive(const char *path)
 {
 	struct backup_file f;
 	struct msg m = {""};
-	int err = archive_input_open(path, false, &f, &m);
 
-	if (!err) {
-		err = backup_open(&f, &(struct backup_progress){0}, &m);
-		archive_input_close(&f);
-	}
-	if (err)
+	if (read_head(path, &f, &m) != 0)
 		cli_error(0, "%s", m.text);
 	else
 		backup_describe(stderr, &f, "");
 }
 
-bool backup_tell_of_stores(const struct backup_chains *all)
+static bool is_later(const char *path, const char *than)
 {
-	uint32_t stores = 0;
+	int order = backup_compare_dates(path, than);
+	struct backup_file a, b;
 
-	for (uint32_t i = 0; i < all->count; i++)
-		stores += backup_chain_is_newest(all, &all->v[i]);
-	for (uint32_t i = 0; stores > 1 && i < all->count; i++)
-		if (backup_chain_is_newest(all, &all->v[i]))
-			tell_of_archive(all->v[i].archives[all->v[i].count - 1]);
-	return stores > 1;
+	if (order != 0)
+		return order > 0;
+	return read_head(path, &a, NULL) == 0 && read_head(than, &b, NULL) == 0 &&
+	       a.head.time_ns > b.head.time_ns;
+}
+
+int backup_check_choice(const struct backup_chains *all, const char *dir, struct msg *m)
+{
+	const struct backup_chain *last = &all->v[all->count - 1];
+	const char *newest = last->archives[last->count - 1];
+	uint32_t stores = 1, later = 0;
+
+	for (uint32_t i = all->count - 1; i-- > 0;) {
+		const struct backup_chain *c = &all->v[i];
+
+		if (backup_chain_is_newest(all, c)) {
+			newest = c->archives[c->count - 1];
+			tell_of_archive(newest);
+			stores++;
+		} else if (is_later(c->latest, newest)) {
+			tell_of_archive(c->latest);
+			later++;
+		}
+	}
+	if (stores == 1 && later == 0)
+		return 0;
+	tell_of_archive(last->archives[last->count - 1]);
+	if (stores > 1)
+		return msg_set(m, ERR_EXISTS,
+			       "%s has backups of several stores: name one of the archives above, "
+			       "which are the newest of each store",
+			       dir);
+	return msg_set(m, ERR_EXISTS,
+		       "the last chain in %s does not have the latest time, so a clock was wrong "
+		       "or two directories were mixed: name one of the archives above",
+		       dir);
 }

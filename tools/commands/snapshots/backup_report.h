@@ -13,7 +13,8 @@ void backup_describe(FILE *to, const struct backup_file *f, const char *verdict)
 /* These write to standard error, if there is something to say. */
 void backup_explain_size(const struct backup_job *j); /* of a job with a base */
 void backup_warn_of_name(const char *target, const char *compression);
-bool backup_tell_of_stores(const struct backup_chains *all); /* false: there are not several */
+/* ERR_EXISTS: the last of @all may not be the newest chain. It then lists the candidates. */
+int backup_check_choice(const struct backup_chains *all, const char *dir, struct msg *m);
 
 bool backup_is_method(const char *name); /* of --compress */
 

@@ -144,6 +144,8 @@ int backup_open_chain(struct backup_args *a, const struct backup_chain *c, struc
 {
 	int err = backup_chain_check_names(c, m);
 
+	if (c->has_twins)
+		msg_add(m, ": name the archives of one chain, from its full backup on");
 	if (err && (c->has_twins || a->verify))
 		return err;
 	if (err && !a->skips) {

@@ -120,12 +120,8 @@ static int open_named(struct backup_args *a, struct msg *m)
 		err = backup_chains_end_at(a->words[0], &a->chains, m);
 	if (err || a->chains.count == 0)
 		return err ? err : backup_open_archives(a, a->words, a->word_count, m);
-	if (backup_tell_of_stores(&a->chains))
-		return msg_set(m, ERR_EXISTS,
-			       "%s has backups of several stores: name one of the "
-			       "archives above, which are the newest of each store",
-			       a->words[0]);
-	return backup_open_chain(a, &a->chains.v[a->chains.count - 1], m);
+	err = backup_check_choice(&a->chains, a->words[0], m);
+	return err ? err : backup_open_chain(a, &a->chains.v[a->chains.count - 1], m);
 }
 
 int cmd_restore(int argc, char **argv)

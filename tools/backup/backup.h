@@ -84,6 +84,10 @@ struct backup_selection {
 	uint64_t entries, bytes, left_out;
 };
 
+/* Takes entries as fs_tree_make does. It may @pull only if `files` begins with a full backup. */
+typedef int backup_entry_fn(void *ctx, const struct fs_tree_entry *e, fs_tree_read_fn *pull,
+			    void *source, struct msg *m);
+int backup_each(struct backup_selection *sel, backup_entry_fn *take, void *ctx, struct msg *m);
 int backup_survey(struct backup_selection *s, struct msg *m); /* only sets the results */
 /* `files` begins with a full backup; @dir and @name are as for fs_tree_maker_new. From a fiber. */
 int backup_restore(struct backup_selection *s, struct fs *fs, fs_ino dir, struct slice name,

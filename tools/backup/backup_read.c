@@ -98,7 +98,8 @@ struct omitted { /* a file with several names, of which none has been restored s
 struct source {
 	struct backup_reader r;
 	struct backup_selection *selection;
-	struct fs_tree_maker *maker; /* NULL in a survey */
+	backup_entry_fn *take; /* NULL in a survey */
+	void *ctx;
 	struct omitted *omitted;
 	bool found;
 	uint32_t depth; /* of the selected path */
@@ -217,7 +218,7 @@ static int check_layer(struct source *s, const struct backup_layer *l, struct da
 		return 0;
 	err = l->place.has_crc ? backup__crc(f, l->place.offset, end, p, &crc, &why)
 			       : check_archive(f, p, &why);
-	if (s->maker) /* read_piece counts them */
+	if (s->take) /* read_piece counts them */
 		p->bytes = counted;
 	if (err && err != ERR_CORRUPT && err != ERR_IO)
 		return msg_set(m, err, "%s", why.text);
@@ -279,7 +280,7 @@ static int take_entry(struct source *s, struct msg *m)
 	s->selection->entries++;
 	s->selection->bytes += backup__data_bytes(&e);
 	e.depth -= s->depth;
-	return s->maker ? fs_tree_make(s->maker, &e, read_piece, s, m) : 0;
+	return s->take ? s->take(s->ctx, &e, read_piece, s, m) : 0;
 }
 
 static void tell_omission(const struct source *s, const char *path, enum fs_tree_flaw why)
@@ -367,9 +368,10 @@ static int take_all(struct source *s, struct msg *m)
 		       s->r.file->name, s->r.file->head.path);
 }
 
-static int go_through(struct backup_selection *sel, struct fs_tree_maker *maker, struct msg *m)
+int backup_each(struct backup_selection *sel, backup_entry_fn *take, void *ctx, struct msg *m)
 {
-	struct source s = {.r.file = &sel->files[sel->count - 1], .selection = sel, .maker = maker};
+	struct source s = {
+		.r.file = &sel->files[sel->count - 1], .selection = sel, .take = take, .ctx = ctx};
 	struct omitted *o, *next;
 	int err;
 
@@ -392,14 +394,20 @@ static int go_through(struct backup_selection *sel, struct fs_tree_maker *maker,
 
 int backup_survey(struct backup_selection *s, struct msg *m)
 {
-	return go_through(s, NULL, m);
+	return backup_each(s, NULL, NULL, m);
+}
+
+static int make_entry(void *maker, const struct fs_tree_entry *e, fs_tree_read_fn *pull,
+		      void *source, struct msg *m)
+{
+	return fs_tree_make(maker, e, pull, source, m);
 }
 
 int backup_restore(struct backup_selection *s, struct fs *fs, fs_ino dir, struct slice name,
 		   struct msg *m)
 {
 	struct fs_tree_maker *k = fs_tree_maker_new(fs, dir, name);
-	int err = go_through(s, k, m);
+	int err = backup_each(s, make_entry, k, m);
 
 	if (!err)
 		err = fs_tree_make_finish(k, m);

@@ -21,7 +21,8 @@ static const char backup_help[] =
 	"usage: paxfs backup FILE|- [--base EARLIER_FILE] [--snapshot NAME]\n"
 	"                    [--path DIR] [--compress gzip|zstd] [--blocks]\n"
 	"       paxfs backup --dir DIR [--keep N] [--full-every N] [OPTIONS]\n"
-	"       paxfs backup --verify DIR | FILE [INCREMENTAL...]\n\n"
+	"       paxfs backup --verify DIR | FILE [INCREMENTAL...]\n"
+	"       paxfs backup --list DIR | FILE... [--path PATH] [--name PATTERN]\n\n"
 	"Writes all files of the store, as they are at one moment, to a new archive or to\n"
 	"standard output. Any tar unpacks a full backup. See also paxfs restore.\n"
 	"paxfs-backup@DIR.timer runs the second form every night.\n"
@@ -506,6 +507,10 @@ int backup_parse(struct backup_args *a, int argc, char **argv, const char *help)
 		 .text = &a->compression, .offers = "gzip zstd", .commands = "backup"},
 		{"--verify", "check archives, and their order; needs no store", .set = &a->verify,
 		 .commands = "backup"},
+		{"--list", "list the files of the newest backup; needs no store", .set = &a->lists,
+		 .commands = "backup"},
+		{"--name PATTERN", "with --list: search all backups for names, as '*.txt'",
+		 .text = &a->pattern, .once = true, .commands = "backup"},
 		{"--path PATH", "only this file or directory, named as tar lists it",
 		 .text = &a->path, .commands = "restore"},
 		{"-i, --into PATH",
@@ -587,11 +592,26 @@ static int take_top(struct backup_args *a)
 	return rc == CLI_OK ? backup_take_key(a, a->found.key) : rc;
 }
 
+static int list(struct backup_args *a)
+{
+	int rc;
+
+	if (!a->lists)
+		return cli_usage("backup", "--name needs --list");
+	if (a->verify || a->base || a->snapshot || a->compression || a->blocks || a->dir.path ||
+	    a->dir.keep || a->full_every)
+		return cli_usage("backup", "--list takes only archives, --path and --name");
+	rc = a->path ? backup_take_key(a, a->path) : -1;
+	return rc < 0 ? backup_list(a) : rc;
+}
+
 int cmd_backup(int argc, char **argv)
 {
 	struct backup_args a = {.command = "backup"};
 	int rc = backup_parse(&a, argc, argv, backup_help);
 
+	if (rc < 0 && (a.lists || a.pattern))
+		rc = list(&a);
 	if (rc < 0 && a.path)
 		rc = take_top(&a);
 	if (rc < 0)

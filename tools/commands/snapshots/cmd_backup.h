@@ -10,12 +10,12 @@
 
 struct backup_args {
 	struct cli_client_options o;
-	const char *command, *target, *base, *snapshot, *into, *compression, *path;
+	const char *command, *target, *base, *snapshot, *into, *compression, *path, *pattern;
 	const char *const *words;
 	uint32_t word_count;
 	struct mounted_path found;  /* of `into`, or of the `path` of a backup */
 	char key[BACKUP_PATH_SIZE]; /* `path`, as "a/b" */
-	bool verify, quiet, shows, skips, blocks;
+	bool verify, lists, quiet, shows, skips, blocks;
 	json_t *damaged;	   /* the files that a restore has left out; or NULL */
 	struct backup_file *files; /* that are read */
 	uint32_t count;
@@ -53,5 +53,7 @@ int backup_take_key(struct backup_args *a, const char *path);
 /* -1: go on; else the exit status. */
 int backup_parse(struct backup_args *a, int argc, char **argv, const char *help);
 int backup_release(struct backup_args *a, int rc);
+
+int backup_list(struct backup_args *a); /* returns the exit status */
 
 #endif

@@ -99,6 +99,9 @@ struct fs_tree_maker;
 /* The top becomes @name in @dir, which must be free. With an empty name, @dir itself is the top, and
  * gets its attributes. Copies @name, and sends no request. @fs outlives the maker. */
 struct fs_tree_maker *fs_tree_maker_new(struct fs *fs, fs_ino dir, struct slice name);
+/* Call it at once; borrows @marker. A file of that name exists while the work is unfinished. If it
+ * exists already, the maker completes the entries that it finds (README.md, "Resuming"). */
+void fs_tree_maker_mark(struct fs_tree_maker *k, const char *marker);
 /* Makes a new inode, or another name for one. Entries come in the order of a walk; those with `link`
  * name the earlier one by attr.ino. Takes all data from @pull before it returns, and keeps no pointer.
  * The work goes on in the background, so an error may be that of an earlier entry. It never replaces

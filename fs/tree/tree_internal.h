@@ -62,9 +62,9 @@ char *tree__path(const char *dir, const char *name);
 /* ---- tree_make.c ---- */
 
 bool tree__is_type(uint32_t mode); /* that the maker can make */
-/* Owner, mode and times, and then the extended attributes. */
+/* Owner, mode and times, and then the extended attributes. @adopted: see tree__set_volume. */
 int tree__set_attributes(struct fs *fs, fs_ino ino, const struct fs_attr *attr,
-			 const struct fs_tree_xattr *xattrs, uint32_t count);
+			 const struct fs_tree_xattr *xattrs, uint32_t count, bool adopted);
 
 /* ---- the walk ---- */
 
@@ -112,8 +112,8 @@ int tree__read_volume(struct tree_item *it); /* appends its attribute, if it is 
 const struct fs_tree_xattr *tree__find_volume(const struct fs_tree_xattr *xattrs, uint32_t count);
 /* Of root, with mode 0700. A plain directory stands in for a @volume that cannot be made. */
 int tree__mkdir(struct fs *fs, fs_ino dir, struct slice name, bool volume, struct fs_attr *a);
-/* Gives a volume that this session has made the quotas of @x. Reports any other directory without
- * quotas to fs_options.volume_lost. */
-int tree__set_volume(struct fs *fs, fs_ino dir, const struct fs_tree_xattr *x);
+/* Gives a volume that this session has made or @adopted the quotas of @x. Reports any other
+ * directory without quotas to fs_options.volume_lost. */
+int tree__set_volume(struct fs *fs, fs_ino dir, const struct fs_tree_xattr *x, bool adopted);
 
 #endif

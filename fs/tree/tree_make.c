@@ -1,4 +1,5 @@
 /* The maker: a job for each entry, and one more when a directory is complete. */
+#include "base/u64.h"
 #include "fs/rights/acl.h"
 #include "fs/tree/tree_internal.h"
 
@@ -17,6 +18,12 @@ struct shared { /* an inode with several names */
 	UT_hash_handle hh;
 };
 
+enum origin {
+	MADE, /* by this maker; an earlier one has made the others */
+	UNFINISHED,
+	FINISHED, /* perhaps without its extended attributes */
+};
+
 struct node {
 	struct fs_tree_maker *k;
 	struct node *up; /* NULL: it is the top */
@@ -33,6 +40,8 @@ struct node {
 	uint64_t holds;
 	TAILQ_HEAD(chunks, chunk) chunks;
 	bool fed; /* no more chunks will come */
+	enum origin origin;
+	uint64_t found_size;
 	struct fiber_cond waiters;
 };
 
@@ -43,13 +52,112 @@ struct fs_tree_maker {
 	struct node *dir; /* the innermost one */
 	uint32_t depth;	  /* of its entries */
 	bool begun;
+	const char *marker; /* or NULL */
+	bool resumes;
 	size_t queued;
 	struct shared *shared;
 };
 
+/* ---- resuming ---- */
+
+static int put_marker(struct fs_tree_maker *k, fs_ino dir)
+{
+	int err = k->marker ? fs_mknod(k->crew.fs, &(struct fs_cred){0}, dir, slice_str(k->marker),
+				       S_IFREG | 0600, 0, NULL)
+			    : 0;
+
+	k->resumes = err == ERR_EXISTS;
+	return k->resumes ? 0 : err;
+}
+
+static int mark_top(struct node *n, fs_ino ino)
+{
+	int err = put_marker(n->k, ino);
+
+	n->origin = n->k->resumes ? UNFINISHED : MADE;
+	return err;
+}
+
+static int remove_marker(const struct node *top)
+{
+	const struct fs_tree_maker *k = top->k;
+	bool is_dir = S_ISDIR(top->attr.mode);
+	int err;
+
+	if (!k->marker)
+		return 0;
+	err = fs_unlink(k->crew.fs, is_dir ? top->ino : k->parent, slice_str(k->marker));
+	return err || !is_dir ? err
+			      : fs_setattr(k->crew.fs, top->ino, FS_SET_MTIME, &top->attr, NULL);
+}
+
+static bool looks_finished(const struct node *n, const struct fs_attr *a)
+{
+	return a->mode == n->attr.mode && a->uid == n->attr.uid && a->gid == n->attr.gid &&
+	       (S_ISDIR(a->mode) || (a->size == n->attr.size && a->mtime_ns == n->attr.mtime_ns));
+}
+
+/* The owner of a finished directory may have given this name to any inode of root. */
+static bool looks_unfinished(const struct node *n, const struct fs_attr *a)
+{
+	return (!n->up || n->up->origin == UNFINISHED) && a->uid == 0 &&
+	       (S_ISLNK(a->mode) || !(a->mode & 077)) &&
+	       (S_ISDIR(a->mode) || (a->nlink == 1 && a->size <= n->attr.size));
+}
+
+static bool is_complete(const struct node *n)
+{
+	return n->origin == FINISHED && n->xattr_count == 0 && !S_ISDIR(n->attr.mode);
+}
+
+/* Leaves *@out alone if the name is free. */
+static int adopt(struct node *n, fs_ino dir, fs_ino *out)
+{
+	struct buf target = BUF_INIT;
+	struct fs_attr a;
+	int err = fs_lookup(n->k->crew.fs, dir, n->name, &a);
+
+	if (err)
+		return err == ERR_NOT_FOUND ? 0 : err;
+	*out = a.ino;
+	if (n->link)
+		return a.ino == n->link ? 0 : ERR_EXISTS;
+	if ((a.mode ^ n->attr.mode) & S_IFMT || a.rdev != n->attr.rdev ||
+	    !(looks_unfinished(n, &a) || looks_finished(n, &a)))
+		return ERR_EXISTS;
+	n->origin = looks_unfinished(n, &a) ? UNFINISHED : FINISHED;
+	n->found_size = a.size;
+	if (S_ISLNK(a.mode))
+		err = fs_readlink(n->k->crew.fs, a.ino, &target);
+	if (!err && !slice_eq(buf_slice(&target), n->target))
+		err = ERR_EXISTS;
+	buf_release(&target);
+	return err;
+}
+
+/* Writes only behind the end that the file had. The bytes before it must be equal. */
+static int write_chunk(const struct node *n, struct fs_file *f, const struct chunk *c,
+		       uint64_t *end)
+{
+	size_t had =
+		n->found_size > c->offset ? u64_min(n->found_size - c->offset, c->data.len) : 0;
+	struct buf found = BUF_INIT;
+	int err = 0;
+
+	if (had > 0 && !is_complete(n)) {
+		err = fs_read_noatime(f, c->offset, had, &found);
+		if (!err && !slice_eq(buf_slice(&found), slice_of(c->data.data, had)))
+			err = ERR_EXISTS;
+		buf_release(&found);
+	}
+	if (err || had == c->data.len)
+		return err;
+	return fs_write(f, c->offset + had, slice_of(c->data.data + had, c->data.len - had), end);
+}
+
 /* ---- jobs ---- */
 
-static int make_inode(struct node *n, fs_ino dir)
+static int make_inode(const struct node *n, fs_ino dir, fs_ino *out)
 {
 	static const struct fs_cred root = {0};
 	struct fs *fs = n->k->crew.fs;
@@ -73,24 +181,38 @@ static int make_inode(struct node *n, fs_ino dir)
 	else if (n->name.len > 0)
 		err = tree__mkdir(fs, dir, n->name, tree__find_volume(n->xattrs, n->xattr_count),
 				  &a);
-	if (!err && !n->up && type == S_IFDIR)
-		err = fs_removexattr(fs, a.ino, slice_str(FS_X_ACL_DEFAULT));
-	if (!err)
-		n->ino = a.ino;
+	*out = a.ino;
 	return err;
 }
 
 static int make_name(struct node *n)
 {
 	struct tree_crew *c = &n->k->crew;
+	bool is_dir = S_ISDIR(n->attr.mode);
+	fs_ino dir, ino = 0;
+	int err;
 
 	while (n->up && !n->up->ino && !c->err)
 		(void)tree__wait(c, &n->up->waiters);
-	return c->err ? c->err : make_inode(n, n->up ? n->up->ino : n->k->parent);
+	dir = n->up ? n->up->ino : n->k->parent;
+	err = c->err;
+	if (!err && !n->up && !is_dir)
+		err = put_marker(n->k, dir);
+	if (!err && n->k->resumes && (!n->up || n->up->origin != MADE))
+		err = adopt(n, dir, &ino);
+	if (!err && !ino)
+		err = make_inode(n, dir, &ino);
+	if (!err && !n->up && is_dir)
+		err = mark_top(n, ino);
+	if (!err && is_dir && (!n->up || n->origin != MADE))
+		err = fs_removexattr(c->fs, ino, slice_str(FS_X_ACL_DEFAULT));
+	if (!err)
+		n->ino = ino;
+	return err;
 }
 
 int tree__set_attributes(struct fs *fs, fs_ino ino, const struct fs_attr *attr,
-			 const struct fs_tree_xattr *xattrs, uint32_t count)
+			 const struct fs_tree_xattr *xattrs, uint32_t count, bool adopted)
 {
 	const struct fs_tree_xattr *volume =
 		S_ISDIR(attr->mode) ? tree__find_volume(xattrs, count) : NULL;
@@ -100,7 +222,7 @@ int tree__set_attributes(struct fs *fs, fs_ino ino, const struct fs_attr *attr,
 	for (uint32_t i = 0; i < count && !err; i++)
 		if (&xattrs[i] != volume)
 			err = fs_setxattr(fs, ino, xattrs[i].name, xattrs[i].value, 0);
-	return err || !volume ? err : tree__set_volume(fs, ino, volume);
+	return err || !volume ? err : tree__set_volume(fs, ino, volume, adopted);
 }
 
 static int set_attributes(const struct node *n)
@@ -110,7 +232,10 @@ static int set_attributes(const struct node *n)
 
 	if (!n->up && !S_ISLNK(n->attr.mode))
 		err = fs_removexattr(fs, n->ino, slice_str(FS_X_ACL_ACCESS));
-	return err ? err : tree__set_attributes(fs, n->ino, &n->attr, n->xattrs, n->xattr_count);
+	if (!err && !is_complete(n))
+		err = tree__set_attributes(fs, n->ino, &n->attr, n->xattrs, n->xattr_count,
+					   n->origin != MADE);
+	return err || n->up ? err : remove_marker(n);
 }
 
 static void free_chunk(struct fs_tree_maker *k, struct chunk *c)
@@ -126,8 +251,8 @@ static int write_data(struct node *n)
 {
 	struct tree_crew *crew = &n->k->crew;
 	struct fs_file *f;
-	uint64_t end = 0;
-	int err = fs_file_open(crew->fs, n->ino, FS_O_WRITE, &f);
+	uint64_t end = n->found_size;
+	int err = fs_file_open(crew->fs, n->ino, FS_O_READ | FS_O_WRITE, &f);
 
 	if (err)
 		return err;
@@ -139,7 +264,7 @@ static int write_data(struct node *n)
 			continue;
 		}
 		TAILQ_REMOVE(&n->chunks, c, chain);
-		err = crew->err ? crew->err : fs_write(f, c->offset, buf_slice(&c->data), &end);
+		err = crew->err ? crew->err : write_chunk(n, f, c, &end);
 		free_chunk(n->k, c);
 	}
 	fs_file_close(f);
@@ -381,6 +506,11 @@ struct fs_tree_maker *fs_tree_maker_new(struct fs *fs, fs_ino dir, struct slice 
 	k->parent = dir;
 	(void)tree__fail(&k->crew, buf_set(&k->name, name), "");
 	return k;
+}
+
+void fs_tree_maker_mark(struct fs_tree_maker *k, const char *marker)
+{
+	k->marker = marker;
 }
 
 int fs_tree_make_finish(struct fs_tree_maker *k, struct msg *m)

@@ -94,7 +94,7 @@ static int adjust(const struct fs_tree_pair *p, fs_ino old, fs_ino new)
 	if (!err)
 		err = strip_xattrs(p->new, new);
 	if (!err)
-		err = tree__set_attributes(p->new, new, &e->attr, e->xattrs, e->xattr_count);
+		err = tree__set_attributes(p->new, new, &e->attr, e->xattrs, e->xattr_count, false);
 	fs_tree_walk_free(w);
 	return err;
 }

@@ -78,7 +78,7 @@ static int tell_lost(struct fs *fs, fs_ino dir)
 	return err;
 }
 
-int tree__set_volume(struct fs *fs, fs_ino dir, const struct fs_tree_xattr *x)
+int tree__set_volume(struct fs *fs, fs_ino dir, const struct fs_tree_xattr *x, bool adopted)
 {
 	const struct fs *live = fs->live ? fs->live : fs;
 	struct volume_size quota;
@@ -90,7 +90,8 @@ int tree__set_volume(struct fs *fs, fs_ino dir, const struct fs_tree_xattr *x)
 	if (!err)
 		err = fs_volume_get(fs, &a, &v);
 	if (!err && !v.quota.bytes && !v.quota.inodes && !volume_size_eq(v.quota, quota))
-		err = v.creator == kv_client_id(live->b.client) ? fs_volume_set(fs, &a, quota)
-								: ERR_NO_DATA;
+		err = adopted || v.creator == kv_client_id(live->b.client)
+			      ? fs_volume_set(fs, &a, quota)
+			      : ERR_NO_DATA;
 	return err == ERR_NO_DATA || err == ERR_ACCESS ? tell_lost(fs, dir) : err;
 }

@@ -6,6 +6,7 @@
 #include "kv/layout.h"
 
 #define BACKUP_MANIFEST ".paxfs-manifest" /* the name of the last member */
+#define BACKUP_MARKER	 ".paxfs-restore-" /* begins the name of each marker */
 #define BACKUP_PATH_SIZE 4096u
 
 struct backup_head {
@@ -78,6 +79,7 @@ struct backup_selection {
 	void (*damaged)(void *ctx, const char *path, const struct backup_file *archive,
 			bool certain);
 	void *ctx;
+	char marker[64]; /* of backup_name_marker; "": a restore into a store has none */
 
 	/* results */
 	bool is_dir;
@@ -89,6 +91,9 @@ typedef int backup_entry_fn(void *ctx, const struct fs_tree_entry *e, fs_tree_re
 			    void *source, struct msg *m);
 int backup_each(struct backup_selection *sel, backup_entry_fn *take, void *ctx, struct msg *m);
 int backup_survey(struct backup_selection *s, struct msg *m); /* only sets the results */
+/* Sets s->marker (README.md, "Markers"). @file: the name of a single file in a store, or empty. */
+void backup_name_marker(struct backup_selection *s, struct slice file);
+void backup_explain_marker(struct slice name, struct msg *m); /* adds to @m if @name is one */
 /* `files` begins with a full backup; @dir and @name are as for fs_tree_maker_new. From a fiber. */
 int backup_restore(struct backup_selection *s, struct fs *fs, fs_ino dir, struct slice name,
 		   struct msg *m);

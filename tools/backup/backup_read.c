@@ -1,4 +1,5 @@
 /* Checking archives, and restoring from them. */
+#include <stdio.h>
 #include <sys/stat.h>
 #include <uthash.h>
 
@@ -397,6 +398,28 @@ int backup_survey(struct backup_selection *s, struct msg *m)
 	return backup_each(s, NULL, NULL, m);
 }
 
+void backup_name_marker(struct backup_selection *s, struct slice file)
+{
+	const struct backup_head *h = &s->files[s->count - 1].head;
+	uint32_t sum = crc32c(crc32c(0, s->path, strlen(s->path) + 1), file.p, file.len);
+	time_t seconds = (time_t)(h->time_ns / NS_PER_S);
+	char date[20];
+	struct tm tm;
+
+	(void)strftime(date, sizeof(date), "%Y-%m-%dT%H%MZ", gmtime_r(&seconds, &tm));
+	snprintf(s->marker, sizeof(s->marker), BACKUP_MARKER "%s-%016llx-%08x", date,
+		 (unsigned long long)h->id, sum);
+}
+
+void backup_explain_marker(struct slice name, struct msg *m)
+{
+	if (slice_has_prefix(name, slice_str(BACKUP_MARKER)))
+		msg_add(m,
+			". %.*s marks another restore: to finish it, name the archive of that "
+			"time, and the same --path",
+			(int)name.len, name.p);
+}
+
 static int make_entry(void *maker, const struct fs_tree_entry *e, fs_tree_read_fn *pull,
 		      void *source, struct msg *m)
 {
@@ -407,8 +430,10 @@ int backup_restore(struct backup_selection *s, struct fs *fs, fs_ino dir, struct
 		   struct msg *m)
 {
 	struct fs_tree_maker *k = fs_tree_maker_new(fs, dir, name);
-	int err = backup_each(s, make_entry, k, m);
+	int err;
 
+	fs_tree_maker_mark(k, *s->marker ? s->marker : NULL);
+	err = backup_each(s, make_entry, k, m);
 	if (!err)
 		err = fs_tree_make_finish(k, m);
 	fs_tree_maker_free(k);

@@ -11,6 +11,13 @@ begin() {
 	cd "$(mktemp -d "$T/case.XXXX")"
 	cp -a "$T/d" d
 }
+describe() ( # describe DIR
+	cd "$1"
+	find . -printf '%p %y %m %U:%G %T@ %l\n' ! -type d -printf '%p %n %s\n' | sort
+	find . -type f -print0 | sort -z | xargs -0 cksum
+	find . -print0 | sort -z | xargs -0 getfattr -h -d -m '^(user\.|system\.posix|security\.cap)'
+)
+is_exact() { describe "$1" | diff -a "$T/planted" -; }
 
 test_start() {
 	site_up a --nodes 1 --groups 2
@@ -37,6 +44,7 @@ test_start() {
 	at a backup --dir "$T/d" --blocks --compress zstd
 	echo plan >projects/plan.txt
 	at a backup --dir "$T/d" --blocks
+	describe . >"$T/planted"
 }
 
 test_list_and_search() {
@@ -56,6 +64,56 @@ test_list_and_search() {
 	truncate -s 1000 d/*/*/000-*
 	refuses 1 'cut short' "$PAXFS" backup --list d --name plan.txt
 	grep ' projects/plan.txt$' "$T/refusal"
+}
+
+plant_home() { # plant_home NAME: and its `archive`
+	mkdir "$A/$1"
+	at a volume create "$1/v" --inodes 77
+	random_file "$A/$1/v/f" 20M
+	touch "$A/$1/z"
+	at a backup archive --path "$1"
+}
+traced() { # traced INTO PATH STRACE_OPTION...
+	PAXFS_KEY_DIR=$T/a/keys ASAN_OPTIONS=detect_leaks=0 strace -o trace -P "$PWD/archive" -e trace=pread64 "${@:3}" \
+		"$PAXFS" restore -e "$(endpoints_of a)" archive --into "$1" ${2:+--path "$2"}
+}
+# A restore queues only 16 MiB, so it has written a part of the file before its last read.
+cut_short() { # cut_short INTO [PATH]
+	traced "$1" "${2:-}"
+	rm -r "${A:?}/$1"
+	traced "$1" "${2:-}" -e "inject=pread64:signal=KILL:when=$(grep -c ^pread trace)" || [ $? = 137 ]
+}
+
+test_a_single_file_resumes() {
+	begin
+	plant_home lone
+	cut_short lone/copy v/f
+	refuses 1 'name a new file' at a restore archive --path v/f --into lone/z
+	at a restore archive --path v/f --into lone/copy
+	cmp "$A"/lone/{v/f,copy}
+	[ "$(ls -A "$A/lone")" = $'copy\nv\nz' ]
+}
+
+test_a_restore_into_a_store_resumes() {
+	local inode
+	begin
+	plant_home home
+	at a backup other --path home
+	cut_short killed
+	inode=$(stat -c %i "$A/killed/v/f")
+	refuses 1 'not empty.*marks another restore' at a restore other --into killed
+	refuses 1 'not empty.*marks another restore' at a restore archive --path v --into killed
+	chown 7 "$A"/killed/.paxfs-restore-*
+	refuses 1 'not empty' at a restore archive --into killed
+	chown 0 "$A"/killed/.paxfs-restore-*
+	echo mine >"$A/killed/z"
+	refuses 1 'resumes it: z: .*move it aside' at a restore archive --into killed
+	mv "$A/killed/z" aside
+	at a restore archive --into killed
+	diff <(describe "$A/home") <(describe "$A/killed")
+	[ "$(stat -c %i "$A/killed/v/f") $(<aside)" = "$inode mine" ]
+	refuses 1 'not empty' at a restore archive --into killed
+	at a volume ls | grep -E 'killed/v .*77|77 .*killed/v'
 }
 
 run_tests

@@ -6,8 +6,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 
-/* Moves *@dir along @key. If only the last part is missing, sets *@name to it. Follows no
- * symlink: any user may have planted one. */
+/* Moves *@dir along @key. If only the last part is missing, or is no directory (ERR_NOT_DIR),
+ * sets *@name to it. Follows no symlink: any user may have planted one. */
 static int find_directory(struct fs *fs, const char *key, fs_ino *dir, struct slice *name,
 			  struct msg *m)
 {
@@ -22,10 +22,11 @@ static int find_directory(struct fs *fs, const char *key, fs_ino *dir, struct sl
 		at += part.len + strspn(at + part.len, "/");
 		if (!slice_eq(part, slice_str(".")))
 			err = fs_lookup(fs, a.ino, part, &below);
-		if (err == ERR_NOT_FOUND && !*at) {
+		if (!*at && (err == ERR_NOT_FOUND || (!err && !S_ISDIR(below.mode)))) {
 			*dir = a.ino;
 			*name = part;
-			return 0;
+			if (err)
+				return 0;
 		}
 		if (!err && !S_ISDIR(below.mode))
 			return msg_set(m, ERR_NOT_DIR, "%s: %.*s is %s", key, (int)part.len, part.p,
@@ -52,26 +53,44 @@ int backup_find_top(const struct mounted_path *p, struct backup_job *j, struct m
 		msg_set(m, err, "%s: %s", p->typed, err_text(err));
 	else
 		err = find_directory(j->fs, p->key + p->top_len, &j->top, &missing, m);
-	if (err == ERR_STALE || missing.len > 0)
+	if (err == ERR_STALE || (!err && missing.len > 0))
 		return msg_set(m, err ? err : ERR_NOT_FOUND, "%s: no such directory", p->typed);
 	return err;
 }
 
+struct contents {
+	bool used;
+	struct msg markers;
+};
+
 static bool note_entry(void *ctx, const struct fs_dirent *d)
 {
-	bool *used = ctx;
+	struct contents *c = ctx;
 
-	*used = !slice_eq(d->name, slice_str(".")) && !slice_eq(d->name, slice_str(".."));
-	return !*used;
+	c->used |= !slice_eq(d->name, slice_str(".")) && !slice_eq(d->name, slice_str(".."));
+	backup_explain_marker(d->name, &c->markers);
+	return !c->markers.text[0];
 }
 
-int backup_find_target(struct fs *fs, const char *into, bool is_dir, fs_ino *dir,
+/* ERR_NOT_FOUND: @dir lacks the marker of @s. */
+static int find_marker(struct fs *fs, fs_ino dir, const struct backup_selection *s)
+{
+	struct fs_attr a;
+	int err = fs_lookup(fs, dir, slice_str(s->marker), &a);
+
+	return !err && a.uid != 0 ? ERR_NOT_FOUND : err;
+}
+
+int backup_find_target(struct fs *fs, const char *into, struct backup_selection *s, fs_ino *dir,
 		       struct slice *name, struct msg *m)
 {
-	bool used = false;
+	struct contents c = {0};
 	int err = find_directory(fs, into, dir, name, m);
 
-	if (!is_dir && (!err || err == ERR_NOT_DIR) && name->len == 0) {
+	backup_name_marker(s, s->is_dir ? slice_str("") : *name);
+	if (!s->is_dir && err == ERR_NOT_DIR && name->len > 0 && find_marker(fs, *dir, s) == 0)
+		return 0;
+	if (!s->is_dir && (err == ERR_NOT_DIR || (!err && name->len == 0))) {
 		if (!err)
 			msg_set(m, 0, "%s is a directory", into);
 		msg_add(m, "; name a new file with --into");
@@ -81,12 +100,15 @@ int backup_find_target(struct fs *fs, const char *into, bool is_dir, fs_ino *dir
 		msg_add(m, "; restore or make it first, or name another place with --into");
 	if (err || name->len > 0)
 		return err;
-	err = fs_readdir(fs, *dir, 0, false, note_entry, &used);
+	err = find_marker(fs, *dir, s);
+	if (err == ERR_NOT_FOUND)
+		err = fs_readdir(fs, *dir, 0, false, note_entry, &c);
 	if (err)
 		return msg_set(m, err, "%s: %s", into, err_text(err));
-	return used ? msg_set(m, ERR_NOT_EMPTY, "%s is not empty: name a new directory with --into",
-			      strcmp(into, "/") ? into : "the store")
-		    : 0;
+	if (!c.used)
+		return 0;
+	return msg_set(m, ERR_NOT_EMPTY, "%s is not empty: name a new directory with --into%s",
+		       strcmp(into, "/") ? into : "the store", c.markers.text);
 }
 
 int backup_check_outside(const struct cli_session *s, const char *dir)

@@ -7,8 +7,9 @@
 
 /* Sets j->top. ERR_STALE: the directory is missing, or the whole snapshot. */
 int backup_find_top(const struct mounted_path *p, struct backup_job *j, struct msg *m);
-/* Moves *@dir, and sets *@name, as fs_tree_maker_new takes them. The name points into @into. */
-int backup_find_target(struct fs *fs, const char *into, bool is_dir, fs_ino *dir,
+/* Moves *@dir, and sets *@name, as fs_tree_maker_new takes them. The name points into @into.
+ * Sets s->marker; @s has been surveyed. */
+int backup_find_target(struct fs *fs, const char *into, struct backup_selection *s, fs_ino *dir,
 		       struct slice *name, struct msg *m);
 /* Fails if @dir lies in a mount of the session's store. Returns an exit code. */
 int backup_check_outside(const struct cli_session *s, const char *dir);

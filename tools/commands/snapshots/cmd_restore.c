@@ -16,7 +16,8 @@ static const char restore_help[] =
 	"empty directory. It never replaces a file. To restore from a snapshot, see paxfs\n"
 	"snapshot. Exit status 4: the backup omits the entries that are named.\n"
 	"DIR is a directory of backup --dir, and stands for its newest backup. A folder\n"
-	"or one archive in it selects another backup.\n\n";
+	"or one archive in it selects another backup. After an interruption, the same\n"
+	"command goes on where it stopped.\n\n";
 
 /* With --path, only the selected data must be intact. */
 static int refuse_damage(struct backup_args *a, struct msg *m)
@@ -67,6 +68,13 @@ static int tell_restored(struct backup_args *a, const struct backup_selection *m
 			 made->left_out == 1 ? "file" : "files");
 }
 
+static void explain_stop(const struct backup_args *a, int err, struct msg *m)
+{
+	if (err == ERR_EXISTS)
+		msg_add(m, ", and differs from the backup: move it aside");
+	msg_wrap(m, err, "restore into %s is incomplete, and the same command resumes it", a->into);
+}
+
 static int run_restore(struct cli_session *s, void *ctx)
 {
 	struct backup_args *a = ctx;
@@ -83,7 +91,7 @@ static int run_restore(struct cli_session *s, void *ctx)
 	backup_phase(a, "reading the manifest", 0);
 	err = backup_survey(&wanted, &m);
 	if (!err)
-		err = backup_find_target(s->fs, a->found.key, wanted.is_dir, &dir, &name, &m);
+		err = backup_find_target(s->fs, a->found.key, &wanted, &dir, &name, &m);
 	if (!err && !a->skips)
 		err = refuse_damage(a, &m);
 	if (err)
@@ -93,7 +101,7 @@ static int run_restore(struct cli_session *s, void *ctx)
 	backup_phase(a, "restoring", wanted.bytes)->omitted = backup_on_omission;
 	err = backup_restore(&wanted, s->fs, dir, name, &m);
 	if (err)
-		msg_wrap(&m, err, "restore into %s is incomplete", a->into);
+		explain_stop(a, err, &m);
 	if (err == ERR_NOSPACE)
 		snapshot_advise(s, &m);
 	return err ? backup_failure(a, s, err, &m) : tell_restored(a, &wanted);

@@ -98,6 +98,17 @@ void backup_explain_marker(struct slice name, struct msg *m); /* adds to @m if @
 int backup_restore(struct backup_selection *s, struct fs *fs, fs_ino dir, struct slice name,
 		   struct msg *m);
 
+struct backup_local { /* README.md, "Local directories". All pointers are borrowed */
+	const char *dir;
+	/* Hears that the file system refuses @what of an entry, with that errno. */
+	void (*refused)(void *ctx, const char *path, const char *what, int error);
+	void *ctx;
+};
+/* Both need a surveyed @s with a marker. ERR_NOT_EMPTY, ERR_IO. The first one changes nothing. */
+int backup_local_check(const struct backup_selection *s, const char *dir, struct msg *m);
+/* A single file keeps its name. ERR_EXISTS: an entry is there, and differs. */
+int backup_local_restore(struct backup_selection *s, const struct backup_local *to, struct msg *m);
+
 /* ---- writing ---- */
 
 struct backup_job {

@@ -66,6 +66,116 @@ test_list_and_search() {
 	grep ' projects/plan.txt$' "$T/refusal"
 }
 
+killed_at() { # killed_at SYSTEM_CALL N: restores into `out`
+	ASAN_OPTIONS=detect_leaks=0 strace -o trace -e "trace=$1,syncfs" -e "inject=$1:signal=KILL:when=$2" \
+		-e inject=syncfs:retval=0 "$PAXFS" restore -q d --local out
+}
+
+test_a_local_restore() {
+	begin
+	setfacl -m d:u:5:rwx .
+	"$PAXFS" restore d --local out -o json | jq -e '.into == "out" and .refused == 0'
+	is_exact out
+	[ "$(stat -c %t:%T out/null)" = 1:3 ]
+	[ "$(stat -c %b out/sparse)" -lt 256 ]
+	refuses 1 'out is not empty' "$PAXFS" restore d --local out
+	is_exact out
+	"$PAXFS" restore d --local one --path tool
+	[ "$(ls -A one) $(stat -c %h:%a one/tool)" = 'tool 1:4551' ]
+	type_page operate/backups 'Get files without a store' '' 's|/backup/paxfs|d|'
+	refuses 2 'takes no --into' "$PAXFS" restore d --local new --into new
+	refuses 1 'Not a directory' "$PAXFS" restore d --local one/tool
+	refuses 1 'cannot create' "$PAXFS" restore d --local new/below
+	printf damage | dd of="$(echo d/*/*/000-*)" bs=1M seek=2 conv=notrunc status=none
+	refuses 1 'damaged file: image' "$PAXFS" restore d --local new
+	[ ! -e new ]
+	refuses 1 'left out 1 damaged file' "$PAXFS" restore d --local new --skip-damaged
+	cmp new/sparse "$A/sparse"
+}
+
+test_a_local_restore_without_privileges() {
+	begin
+	killed_at unlinkat 2 || [ $? = 137 ]
+	chown -hR 0:0 out
+	for dir in out new; do
+		refuses 4 'stays private' setpriv --bounding-set=-all "$PAXFS" restore d --local $dir
+		[ "$(stat -c %a $dir $dir/{tool,shut} | xargs)" = '700 551 0' ]
+		cmp $dir/image "$A/image"
+	done
+	grep 'null: cannot restore the device' "$T/refusal"
+}
+
+test_a_local_restore_resumes_after_each_kill() {
+	local call n
+	begin
+	for call in write mkdirat ftruncate linkat unlinkat; do
+		for ((n = 1; ; n++)); do
+			rm -rf out
+			if killed_at $call $n; then break; else [ $? = 137 ]; fi
+			killed_at $call 1000
+			is_exact out
+		done
+		[ $n -gt 1 ]
+	done
+}
+
+test_a_local_restore_spares_other_files() {
+	begin
+	(ulimit -f 1500 && refuses 1 'resumes it: image: File too large' "$PAXFS" restore d --local out)
+	refuses 1 'marks another restore' "$PAXFS" restore d/*/*/001-* --local out
+	refuses 1 'is running' flock out "$PAXFS" restore d --local out
+	mkdir aside
+	touch empty
+	echo mine >out/image
+	ln -s "$T/outside" out/projects
+	ln empty out/sparse
+	for name in image projects sparse; do
+		refuses 1 "$name: .*move it aside" "$PAXFS" restore d --local out
+		mv out/$name aside
+	done
+	"$PAXFS" restore d --local out
+	is_exact out
+	[ "$(cat aside/image empty && ls -A "$T/outside")" = mine ]
+}
+
+test_invalid_archives_stay_inside() {
+	local link="1 2 120777 2 a $T/outside" before
+	begin
+	before=$(stat -c '%a %y %z' "$T/outside")
+	for entries in '1 2 100644 1 ../../outside/f' '1 2 40755 2 ..' "$link;2 3 100644 1 f" \
+		"$link;1 3 40755 2 a;2 4 100644 1 f" "$link;1 2 40755 0 b;2 4 100644 1 f" '1 2 100644 0 unknown'; do
+		tr ';' '\n' <<<"$entries" | "$PROG/synthetic_backup" >archive
+		refuses 1 'nvalid\|unknown: No such' "$PAXFS" restore archive --local out
+		rm -rf out
+	done
+	[ "$(stat -c '%a %y %z' "$T/outside")" = "$before" ]
+}
+
+test_a_deep_tree_needs_few_descriptors() {
+	begin
+	seq 300 | sed "s/.*/& & 40755 2 $(printf %050d 0)/" | "$PROG/synthetic_backup" >archive
+	(ulimit -n 32 && "$PAXFS" restore archive --local out)
+	[ "$(find out -mindepth 300 -printf %m)" = 755 ]
+}
+
+# The limit is 200 MiB for a million files. Hard links cost the most, so each file has a name elsewhere.
+test_memory_for_many_files() {
+	local files=${FILES:-100000} command peaks
+	! ldd "$PAXFS" | grep 'lib.san' || skip 'a sanitizer takes memory of its own'
+	begin
+	for count in 1 "$files"; do seq -w "$count" | sed 's/.*/1 & 100644 2 &/' | "$PROG/synthetic_backup" >"$count.tar"; done
+	mkdir out
+	for command in 'backup --list' 'restore --local out'; do
+		peaks=()
+		for count in 1 "$files"; do
+			unshare -m sh -c "mount -t tmpfs -o nr_inodes=0 none out && /usr/bin/time -f %M -o peak $PAXFS $command $count.tar" >/dev/null
+			peaks+=("$(<peak)")
+		done
+		note "$command: ${peaks[1]} KiB for $files files"
+		[ $((peaks[0] + (peaks[1] - peaks[0]) * 1000000 / files)) -lt $((200 * 1024)) ]
+	done
+}
+
 plant_home() { # plant_home NAME: and its `archive`
 	mkdir "$A/$1"
 	at a volume create "$1/v" --inodes 77

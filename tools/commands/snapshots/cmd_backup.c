@@ -517,6 +517,8 @@ int backup_parse(struct backup_args *a, int argc, char **argv, const char *help)
 		 "an empty or new directory: a path inside a mount, or a\n"
 		 "key (default: where it was backed up)",
 		 .text = &a->into, .commands = "restore"},
+		{"--local DIR", "unpack into this local directory; needs no store",
+		 .text = &a->local, .once = true, .offers = "@dirs", .commands = "restore"},
 		{"--skip-damaged", "name the damaged files, and restore all others",
 		 .set = &a->skips, .commands = "restore"},
 		{"-q, --quiet", "show no progress and no summary", .set = &a->quiet},

@@ -10,7 +10,8 @@
 
 struct backup_args {
 	struct cli_client_options o;
-	const char *command, *target, *base, *snapshot, *into, *compression, *path, *pattern;
+	const char *command, *target, *base, *snapshot, *into, *compression, *path, *pattern,
+		*local;
 	const char *const *words;
 	uint32_t word_count;
 	struct mounted_path found;  /* of `into`, or of the `path` of a backup */
@@ -23,6 +24,7 @@ struct backup_args {
 	struct omissions omissions;
 	struct backup_chains chains; /* that are read */
 	struct backup_dir dir;	     /* of --dir */
+	uint64_t refusals;	     /* by the file system of --local */
 	uint32_t full_every;
 	json_t *archives, *removed;
 

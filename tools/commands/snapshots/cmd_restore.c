@@ -1,4 +1,6 @@
 /* `paxfs restore`. */
+#include <signal.h>
+
 #include "base/err.h"
 #include "base/mem.h"
 #include "observe/health/status_size.h"
@@ -11,13 +13,15 @@
 
 static const char restore_help[] =
 	"usage: paxfs restore DIR | FULL [INCREMENTAL...] [--path PATH] [--into PATH]\n"
-	"                     [--skip-damaged]\n\n"
+	"                     [--local DIR] [--skip-damaged]\n\n"
 	"Checks the archives of paxfs backup, then makes the files of the last one in an\n"
 	"empty directory. It never replaces a file. To restore from a snapshot, see paxfs\n"
 	"snapshot. Exit status 4: the backup omits the entries that are named.\n"
 	"DIR is a directory of backup --dir, and stands for its newest backup. A folder\n"
 	"or one archive in it selects another backup. After an interruption, the same\n"
 	"command goes on where it stopped.\n\n";
+
+#define REFUSALS_SHOWN 20u
 
 /* With --path, only the selected data must be intact. */
 static int refuse_damage(struct backup_args *a, struct msg *m)
@@ -52,6 +56,7 @@ static int tell_restored(struct backup_args *a, const struct backup_selection *m
 		json_object_set_new(o, "entries", json_integer((json_int_t)made->entries));
 		json_object_set_new(o, "bytes", json_integer((json_int_t)made->bytes));
 		json_object_set(o, "damaged", a->damaged);
+		json_object_set_new(o, "refused", json_integer((json_int_t)a->refusals));
 		rc = json_print(o, JSON_COMPACT);
 	} else if (!a->quiet && !a->path && !made->left_out) {
 		backup_describe(stdout, &a->files[a->count - 1], "restored ");
@@ -62,6 +67,11 @@ static int tell_restored(struct backup_args *a, const struct backup_selection *m
 		       made->entries == 1 ? "entry" : "entries", size);
 	}
 	rc = omissions_conclude(&a->omissions, &a->files[a->count - 1], rc);
+	if (a->refusals)
+		rc = cli_error(
+			rc ? rc : EXIT_INCOMPLETE,
+			"%s lacks %llu owners, attributes or devices, and therefore stays private",
+			a->local, (unsigned long long)a->refusals);
 	if (!made->left_out)
 		return rc;
 	return cli_error(CLI_FAILED, "left out %llu damaged %s", (unsigned long long)made->left_out,
@@ -75,23 +85,34 @@ static void explain_stop(const struct backup_args *a, int err, struct msg *m)
 	msg_wrap(m, err, "restore into %s is incomplete, and the same command resumes it", a->into);
 }
 
-static int run_restore(struct cli_session *s, void *ctx)
+static void on_refusal(void *ctx, const char *path, const char *what, int error)
 {
 	struct backup_args *a = ctx;
+
+	progress_line_clear(&a->line);
+	if (++a->refusals <= REFUSALS_SHOWN)
+		cli_error(0, "%s: cannot restore %s: %s", path, what, strerror(error));
+}
+
+/* With --local, @s is NULL. */
+static int restore(struct backup_args *a, struct cli_session *s)
+{
+	const struct backup_local local = {a->local, on_refusal, a};
 	struct backup_selection wanted = backup_select(a, a->files, a->count);
 	struct slice name = {0};
 	struct msg m = {""};
 	fs_ino dir = FS_ROOT_INO;
-	int err, rc = s->role == KV_ROLE_READER ? cli_lacks_role(s, "mount or admin")
-						: mounted_verify(s, &a->found);
+	int err;
 
-	if (rc != CLI_OK)
-		return rc;
 	wanted.damaged = NULL;
 	backup_phase(a, "reading the manifest", 0);
 	err = backup_survey(&wanted, &m);
-	if (!err)
+	if (!err && s) {
 		err = backup_find_target(s->fs, a->found.key, &wanted, &dir, &name, &m);
+	} else if (!err) {
+		backup_name_marker(&wanted, slice_str(""));
+		err = backup_local_check(&wanted, a->local, &m);
+	}
 	if (!err && !a->skips)
 		err = refuse_damage(a, &m);
 	if (err)
@@ -99,12 +120,32 @@ static int run_restore(struct cli_session *s, void *ctx)
 	wanted.damaged = a->skips ? backup_on_damage : NULL;
 	a->damaged = a->o.json ? json_array() : NULL;
 	backup_phase(a, "restoring", wanted.bytes)->omitted = backup_on_omission;
-	err = backup_restore(&wanted, s->fs, dir, name, &m);
+	err = s ? backup_restore(&wanted, s->fs, dir, name, &m)
+		: backup_local_restore(&wanted, &local, &m);
 	if (err)
 		explain_stop(a, err, &m);
-	if (err == ERR_NOSPACE)
+	if (err == ERR_NOSPACE && s)
 		snapshot_advise(s, &m);
 	return err ? backup_failure(a, s, err, &m) : tell_restored(a, &wanted);
+}
+
+static int run_restore(struct cli_session *s, void *ctx)
+{
+	struct backup_args *a = ctx;
+	int rc = s->role == KV_ROLE_READER ? cli_lacks_role(s, "mount or admin")
+					   : mounted_verify(s, &a->found);
+
+	return rc == CLI_OK ? restore(a, s) : rc;
+}
+
+/* -1: go on. */
+static int take_local(struct backup_args *a)
+{
+	if (a->into || !*a->local)
+		return cli_usage("restore", "--local needs a directory, and takes no --into");
+	a->into = a->local;
+	signal(SIGXFSZ, SIG_IGN);
+	return -1;
 }
 
 /* -1: go on. The working directory does not choose the store: backups often go into another one. */
@@ -140,7 +181,9 @@ int cmd_restore(int argc, char **argv)
 
 	if (rc < 0 && a.path)
 		rc = backup_take_key(&a, a.path);
-	if (rc < 0 && a.into)
+	if (rc < 0 && a.local)
+		rc = take_local(&a);
+	else if (rc < 0 && a.into)
 		rc = take_into(&a);
 	if (rc >= 0)
 		return backup_release(&a, rc);
@@ -153,6 +196,9 @@ int cmd_restore(int argc, char **argv)
 		a.into = a.found.key =
 			mem_must_printf("/%s%s%s", top, *top && *a.key ? "/" : "", a.key);
 	}
-	return backup_release(&a, err ? backup_failure(&a, NULL, err, &m)
-				      : cli_run(&a.o, CLI_FS, run_restore, &a));
+	if (err)
+		rc = backup_failure(&a, NULL, err, &m);
+	else
+		rc = a.local ? restore(&a, NULL) : cli_run(&a.o, CLI_FS, run_restore, &a);
+	return backup_release(&a, rc);
 }

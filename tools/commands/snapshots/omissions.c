@@ -3,7 +3,6 @@
 #include "tools/cli/cli.h"
 #include "tools/output/json_out.h"
 
-#define EXIT_INCOMPLETE 4
 #define LISTED_MAX	1000u /* in JSON, which stays in memory */
 #define SHOWN_HEAD	200   /* bytes of a long path */
 #define SHOWN_TAIL	60

@@ -6,6 +6,8 @@
 
 #include "tools/backup/backup.h"
 
+#define EXIT_INCOMPLETE 4
+
 struct omissions { /* zero-initialise */
 	uint64_t count;
 	json_t *list;

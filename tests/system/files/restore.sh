@@ -226,4 +226,25 @@ test_a_restore_into_a_store_resumes() {
 	at a volume ls | grep -E 'killed/v .*77|77 .*killed/v'
 }
 
+test_a_path_needs_only_its_archives() {
+	gives() { "$PAXFS" restore --local out --path "$@" && cmp "out/${1##*/}" "$A/$1" && rm -r out; }
+	begin
+	cp d/*/*/000-* full
+	cp d/*/*/002-* last
+	gives projects/plan.txt last
+	gives tool full last
+	gives tool full unplugged last
+	refuses 1 'needs archive 000 of its chain: tool' gives tool last
+	refuses 1 'name no other one before it' gives tool last full
+	truncate -s 100 d/*/*/001-*
+	gives tool d
+	rm d/*/*/001-*
+	refuses 1 'needs archive 001 of its chain: image' gives image d
+	at a backup foreign --path projects
+	refuses 1 'damaged' gives tool foreign last
+	[ ! -e out ]
+	at a restore d --path tool --into single
+	cmp "$A"/{tool,single}
+}
+
 run_tests

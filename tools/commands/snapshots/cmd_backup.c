@@ -33,6 +33,8 @@ static const char backup_help[] =
 #define SILENCE_NS NS_PER_S /* before the first line of progress */
 #define SLOT_SHIFT 48u	    /* a backup's id begins with the slot of its witness */
 
+#define GAP_END_MAX 10000u /* archives: each stand-in takes 4 KiB */
+
 /* ---- progress and results ---- */
 
 static void show_progress(struct backup_args *a, const struct msg *text)
@@ -106,7 +108,8 @@ static int without_manifest(struct backup_args *a, int err, bool is_last, struct
 {
 	if (strcmp(a->command, "restore") != 0 || err == ERR_NOMEM)
 		return err;
-	if (a->skips && (backup_salvage(&a->files[a->count], &a->progress) == 0 || !is_last))
+	if ((a->skips && backup_salvage(&a->files[a->count], &a->progress) == 0) ||
+	    (!is_last && (a->skips || a->allows_gaps)))
 		return cli_error(0, "warning: %s", m->text);
 	if (!is_last)
 		msg_add(m, "; --skip-damaged restores the intact files");
@@ -117,26 +120,64 @@ static int without_manifest(struct backup_args *a, int err, bool is_last, struct
 	return err;
 }
 
+/* Appends a stand-in, which fails each read. */
+static void add_missing(struct backup_args *a, const char *name)
+{
+	a->files[a->count] = (struct backup_file){.name = name ? name : "/dev/null",
+						  .fd = -1,
+						  .head.sequence = a->count,
+						  .state = BACKUP_DAMAGED};
+	a->count++;
+}
+
+/* Moves the last open archive to the place of its number. @more archives will follow. */
+static void leave_gap(struct backup_args *a, uint32_t more)
+{
+	struct backup_file f = a->files[a->count - 1];
+
+	if (f.head.sequence < a->count || f.head.sequence > GAP_END_MAX)
+		return;
+	a->files = mem_must_realloc(a->files, (f.head.sequence + 1ull + more) * sizeof(f));
+	for (a->count--; a->count < f.head.sequence;)
+		add_missing(a, NULL);
+	a->files[a->count++] = f;
+}
+
+static int open_archive(struct backup_args *a, const char *path, bool is_last, struct msg *m)
+{
+	struct backup_file *f = &a->files[a->count];
+	int err = archive_input_open(path, a->skips, f, m);
+
+	if ((err == ERR_IO || err == ERR_CORRUPT) && a->allows_gaps && !is_last) {
+		add_missing(a, path);
+		return cli_error(0, "warning: %s", m->text);
+	}
+	if (err == ERR_CORRUPT && strcmp(a->command, "restore") == 0)
+		msg_add(m, "; --skip-damaged reads on");
+	if (err)
+		return err;
+	err = backup_open(f, backup_phase(a, "checking the manifest", 0), m);
+	if (err)
+		err = without_manifest(a, err, is_last, m);
+	else if (f->state == BACKUP_DAMAGED && a->base)
+		err = msg_set(m, ERR_CORRUPT, "%s is damaged: make a full backup", f->name);
+	a->count++;
+	return err;
+}
+
 int backup_open_archives(struct backup_args *a, const char *const *paths, uint32_t count,
 			 struct msg *m)
 {
 	int err = 0;
 
 	a->files = mem_must_alloc(count * sizeof(*a->files));
-	for (; !err && a->count < count; a->count++) {
-		struct backup_file *f = &a->files[a->count];
-		const char *path = paths[a->count] ? paths[a->count] : "/dev/null";
-
-		err = archive_input_open(path, a->skips, f, m);
-		if (err == ERR_CORRUPT && strcmp(a->command, "restore") == 0)
-			msg_add(m, "; --skip-damaged reads on");
-		if (err)
-			return err;
-		err = backup_open(f, backup_phase(a, "checking the manifest", 0), m);
-		if (err)
-			err = without_manifest(a, err, a->count + 1 == count, m);
-		else if (f->state == BACKUP_DAMAGED && a->base)
-			err = msg_set(m, ERR_CORRUPT, "%s is damaged: make a full backup", f->name);
+	for (uint32_t i = 0; !err && i < count; i++) {
+		if (paths[i])
+			err = open_archive(a, paths[i], i + 1 == count, m);
+		else
+			add_missing(a, NULL);
+		if (!err && a->allows_gaps)
+			leave_gap(a, count - i - 1);
 	}
 	return err;
 }
@@ -149,10 +190,12 @@ int backup_open_chain(struct backup_args *a, const struct backup_chain *c, struc
 		msg_add(m, ": name the archives of one chain, from its full backup on");
 	if (err && (c->has_twins || a->verify))
 		return err;
-	if (err && !a->skips) {
+	if (err && !a->skips && !a->allows_gaps) {
 		msg_add(m, "; --skip-damaged restores the intact files");
 		return err;
 	}
+	if (err)
+		cli_error(0, "warning: %s", m->text);
 	return backup_open_archives(a, (const char *const *)c->archives, c->count, m);
 }
 
@@ -170,10 +213,13 @@ void backup_on_damage(void *ctx, const char *path, const struct backup_file *arc
 	json_t *o;
 
 	progress_line_clear(&a->line);
-	cli_error(0, "%s: %s: %s", archive->name,
-		  certain ? "damaged file"
-			  : "possibly damaged file (0.3 stored no checksum for it)",
-		  path);
+	if (archive->fd < 0)
+		cli_error(0, "needs archive %03u of its chain: %s", archive->head.sequence, path);
+	else
+		cli_error(0, "%s: %s: %s", archive->name,
+			  certain ? "damaged file"
+				  : "possibly damaged file (0.3 stored no checksum for it)",
+			  path);
 	if (!a->damaged)
 		return;
 	o = json_pack("{sb}", "certain", certain);

@@ -17,6 +17,7 @@ struct backup_args {
 	struct mounted_path found;  /* of `into`, or of the `path` of a backup */
 	char key[BACKUP_PATH_SIZE]; /* `path`, as "a/b" */
 	bool verify, lists, quiet, shows, skips, blocks;
+	bool allows_gaps;	   /* in the chain: the checksum of each file decides */
 	json_t *damaged;	   /* the files that a restore has left out; or NULL */
 	struct backup_file *files; /* that are read */
 	uint32_t count;

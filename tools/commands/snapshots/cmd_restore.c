@@ -36,7 +36,7 @@ static int refuse_damage(struct backup_args *a, struct msg *m)
 	if (err || (!found && !needed.left_out))
 		return err;
 	if (!found)
-		msg_set(m, 0, "the backup of %s is damaged", a->path);
+		msg_set(m, 0, "the backup of %s is damaged or incomplete", a->path);
 	msg_add(m, "; --skip-damaged restores %s",
 		needed.left_out ? "the other files" : "all files");
 	return ERR_CORRUPT;
@@ -187,6 +187,7 @@ int cmd_restore(int argc, char **argv)
 		rc = take_into(&a);
 	if (rc >= 0)
 		return backup_release(&a, rc);
+	a.allows_gaps = a.path != NULL;
 	err = open_named(&a, &m);
 	if (!err)
 		err = backup_check_order(a.files, a.count, &m);

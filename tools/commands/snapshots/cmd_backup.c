@@ -91,6 +91,12 @@ json_t *backup_archives_json(const struct backup_args *a)
 	return omissions_json(&a->omissions, json_pack("{sO}", "archives", a->archives));
 }
 
+static int refuse_role(struct cli_session *s)
+{
+	s->told_refusal = true;
+	return cli_lacks_role(s, "mirror or admin");
+}
+
 int backup_failure(struct backup_args *a, struct cli_session *s, int err, const struct msg *m)
 {
 	progress_line_clear(&a->line);
@@ -98,6 +104,9 @@ int backup_failure(struct backup_args *a, struct cli_session *s, int err, const 
 		return cli_error(CLI_FAILED, "%s. For an earlier backup, name its archive", m->text);
 	if (!s)
 		return cli_error(err == ERR_USAGE ? CLI_USAGE : CLI_FAILED, "%s", m->text);
+	if (err == ERR_ACCESS && s->keyring->trust.trouble == KV_TROUBLE_ROLE &&
+	    !snapshot_may_keep(s) && strcmp(a->command, "backup") == 0)
+		return refuse_role(s);
 	return snapshot_failure(s, err, m);
 }
 
@@ -499,8 +508,13 @@ static int run_backup(struct cli_session *s, void *ctx)
 			       .head.id = env_random(loop_env(s->loop)) | 1,
 			       .write = archive_output_write};
 	struct msg m = {""};
-	int err, rc = a->dir.path ? backup_check_outside(s, a->dir.path) : mounted_verify(s, &a->found);
+	int err, rc = cli_connect(s, CLI_ANY_ROLE);
 
+	if (rc == CLI_OK && s->role == KV_ROLE_USER)
+		rc = refuse_role(s);
+	if (rc == CLI_OK)
+		rc = a->dir.path ? backup_check_outside(s, a->dir.path)
+				 : mounted_verify(s, &a->found);
 	if (rc != CLI_OK)
 		return rc;
 	if (a->dir.path && (err = open_dir(a, s, &m)) != 0)
@@ -628,7 +642,8 @@ static int backup(struct backup_args *a, const char *const *words, uint32_t coun
 				: backup_dir_lock(&a->dir, &m);
 	if (!err && a->target)
 		backup_warn_of_name(a->target, a->compression);
-	return err ? backup_failure(a, NULL, err, &m) : cli_run(&a->o, CLI_CLIENT, run_backup, a);
+	return err ? backup_failure(a, NULL, err, &m)
+		   : cli_run(&a->o, CLI_NO_CLIENT, run_backup, a);
 }
 
 /* -1: go on. */

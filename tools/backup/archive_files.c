@@ -195,7 +195,7 @@ static int open_existing(struct archive_output *o, bool is_link, struct msg *m)
 	if (S_ISFIFO(st.st_mode) || S_ISCHR(st.st_mode))
 		o->fd = open(o->path, O_WRONLY | O_CLOEXEC | O_NOCTTY);
 	else if (!is_link && S_ISREG(st.st_mode))
-		return msg_set(m, ERR_EXISTS, "%s exists: remove it, or choose another name", o->path);
+		return msg_set(m, ERR_EXISTS, "%s exists: choose another name", o->path);
 	else
 		return msg_set(m, ERR_EXISTS, "%s exists, and is not a pipe: choose another name",
 			       o->path);

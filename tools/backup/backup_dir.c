@@ -227,7 +227,9 @@ static int judge_chain(struct backup_dir *d, const struct backup_chain *c, struc
 		   err != ERR_IDENTITY && !c->has_twins && lstat(c->path, &st) == 0 &&
 		   S_ISDIR(st.st_mode);
 	if (*expired && err && err != ERR_CORRUPT) { /* nobody knows what it holds */
-		msg_add(m, "; its chain stays: remove it yourself if you do not need it");
+		msg_add(m,
+			"; its chain stays: remove it only if `paxfs backup --verify %s` succeeds",
+			newest(d)->path);
 		d->warn(d, m->text);
 		*expired = false;
 	}

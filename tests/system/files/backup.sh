@@ -192,7 +192,7 @@ test_bad_archives_change_nothing() {
 	refused "planted is a symbolic link" restore "$T/full" --into planted/new
 	rm "$OTHER/mnt/planted"
 	for dir in "$T" "$T/"; do refused "is a directory: .* $T/backup.tar" "$PAXFS" backup "$dir"; done
-	refused "full exists" "$PAXFS" backup "$T/full"
+	refused "full exists: choose another name" "$PAXFS" backup "$T/full"
 	refused "cut short" "$PAXFS" backup "$T/no" --base "$T/cut"
 	refused "another store" "$PAXFS" backup "$T/no" --base "$T/full" -e "$(cat "$OTHER/data/endpoints")"
 	[ ! -e "$T/no" ]

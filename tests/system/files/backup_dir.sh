@@ -137,11 +137,17 @@ test_omissions_keep_the_last_complete_backup() {
 }
 
 test_an_unreadable_chain_stays() {
+	local newest
 	begin
 	nights 2
 	ASAN_OPTIONS=detect_leaks=0 refuses 0 'Input/output error; its chain stays' \
 		strace -o trace -P d/*/*1/000-* -e inject=openat:error=EIO "$PAXFS" backup --dir d --keep 1
 	has 1/0 1/1 2/0
+	newest=$(sed -n 's/.*remove it only if .paxfs backup --verify \(.*\). succeeds/\1/p' "$T/refusal")
+	"$PAXFS" backup --verify "$newest"
+	cp -a d advised
+	rm -r advised/*/*1
+	restores "$A/night" advised
 	nights 1 --keep 1
 	has 2/0 2/1
 }

@@ -268,7 +268,7 @@ fill_store() { never dd if=/dev/urandom of="$MNT/$1" bs=1M oflag=append conv=not
 # A full store may regain some space when its nodes cut their logs or compact.
 when_full() { "$@" || { fill_store filler && "$@"; }; }
 test_a_full_store_names_its_snapshots() {
-	head -c 60M /dev/urandom >"$MNT/shared"
+	head -c 60M /dev/urandom | tee "$T/shared" >"$MNT/shared"
 	snap create early
 	snap create hoard
 	rm "$MNT/shared"
@@ -282,12 +282,17 @@ test_a_full_store_names_its_snapshots() {
 	soon when_full with ann exits 2 . px health
 	tr '\n' ' ' <"$T/said" | grep 'is full'
 	never grep hoard "$T/said"
-	exits 1 "no space left.*$advice" snap restore hoard /shared
+	exits 1 'no space left.*backup --snapshot hoard FILE' snap restore hoard /shared
+	never grep 'snapshot rm' "$T/said"
+	px backup --snapshot hoard "$T/hoard"
+	exits 1 "no space left.*$advice" px restore "$T/hoard" --path shared
 	soon grep -E "no space left.*$advice" "$T/data/mount.log"
 	(cd "$MNT" && soon when_full exits 1 . px txn -- cp "$T/large" copy)
 	tr '\n' ' ' <"$T/said" | grep -E "no space for the transaction.*$advice"
 	PAXFS_ENDPOINTS='' follow_advice "$T/said"
 	soon px put more -f "$T/large"
+	px restore "$T/hoard" --path shared --local "$T/saved"
+	cmp "$T"/{,saved/}shared
 }
 test_a_full_store_lets_users_in_and_frees_its_files() {
 	snap create last

@@ -70,7 +70,12 @@ static int tell_failure(struct restoring *r, int err)
 		return tell_limit(r);
 	case ERR_CONFLICT:
 		return tell_conflict(r);
-	case ERR_NOSPACE:
+	case ERR_NOSPACE: /* the usual advice may delete this very snapshot */
+		return cli_error(
+			CLI_FAILED,
+			"no space left in the store" UNCHANGED ": add disks, or save the "
+			"snapshot with `paxfs backup --snapshot %s FILE` before you free space",
+			name);
 	case ERR_QUOTA:
 		return cli_store_error(r->t.s, "nothing was changed", err);
 	case ERR_CANCELED:

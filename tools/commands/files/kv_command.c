@@ -167,7 +167,7 @@ int kv_fail(struct cli_session *s, const char *key, int err)
 		return cli_error(CLI_FAILED, "%s: no such key in snapshot %s", key, s->at);
 	if (s->at && err == ERR_STALE)
 		return cli_error(CLI_FAILED,
-				 s->fs ? "snapshot %s was deleted meanwhile"
+				 s->fs ? "cannot read snapshot %s any more: see `paxfs snapshot ls`"
 				       : "there is no published snapshot %s; ask an admin "
 					 "(`paxfs snapshot publish`)" KEYRING_NO_ADMIN,
 				 s->at);

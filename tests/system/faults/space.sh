@@ -42,6 +42,7 @@ with_plain_writes() { fill_as_offered "$MNT"; }
 with_cache_close() {
 	local i
 	touch "$MNT2"/d{0..3}/late
+	MNT=$MNT2 space_returns "$first" # each mount caches its own figure
 	fill_as_offered "$MNT2"
 	for i in 0 1 2 3; do # a write may fail, but one that succeeds is stored
 		put "$MNT2" "d$i/late" 1 || no_space "$T/dd.out"

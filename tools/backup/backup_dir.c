@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "tools/backup/archive_files.h"
 
 #define LOCK	   ".paxfs-lock"
@@ -207,10 +208,40 @@ static int remove_chain(struct backup_dir *d, const struct backup_chain *c, stru
 	return 0;
 }
 
-struct kept { /* in the sound chains that are newer than the present one */
-	uint64_t backups;
-	bool has_complete; /* one of them omits nothing */
+struct kept_backup {
+	const char *path; /* borrowed from its chain */
+	uint64_t time_ns;
+	bool complete; /* it omits nothing */
 };
+
+struct kept { /* in the sound chains with a higher number than the present one */
+	struct kept_backup *v;
+	size_t count;
+};
+
+/* Can @k replace the chain @c, which is open in @o? With @by_time, no backup counts that is
+ * earlier than one of @c. The names give the times of archives without a manifest. */
+static bool replaces(const struct backup_dir *d, const struct kept *k, const struct backup_chain *c,
+		     const struct backup_opened *o, bool by_time)
+{
+	uint64_t latest_ns = 0, backups = 0;
+	bool needs_complete = false;
+
+	if (by_time && backup_compare_dates(newest(d)->latest, c->latest) < 0)
+		return false; /* a run verifies only that chain */
+	for (uint32_t i = 0; i < o->count; i++) {
+		needs_complete |= o->files[i].head.omissions == 0;
+		latest_ns = u64_max(latest_ns, o->files[i].head.time_ns);
+	}
+	for (size_t i = 0; i < k->count; i++) {
+		if (by_time && (k->v[i].time_ns < latest_ns ||
+				backup_compare_dates(k->v[i].path, c->latest) < 0))
+			continue;
+		backups++;
+		needs_complete &= !k->v[i].complete;
+	}
+	return backups >= d->keep && !needs_complete;
+}
 
 static int judge_chain(struct backup_dir *d, const struct backup_chain *c, struct kept *k,
 		       bool *expired, struct msg *m)
@@ -218,14 +249,17 @@ static int judge_chain(struct backup_dir *d, const struct backup_chain *c, struc
 	struct backup_opened o = {0};
 	struct stat st;
 	int err = open_chain(d, c, &o, m);
-	bool complete = false;
 
-	for (uint32_t i = 0; i < o.count; i++)
-		complete |= o.files[i].head.omissions == 0;
-	close_chain(&o);
-	*expired = k->backups >= d->keep && (k->has_complete || !complete) && !ends_run(err) &&
-		   err != ERR_IDENTITY && !c->has_twins && lstat(c->path, &st) == 0 &&
-		   S_ISDIR(st.st_mode);
+	*expired = replaces(d, k, c, &o, false) && !ends_run(err) && err != ERR_IDENTITY &&
+		   !c->has_twins && lstat(c->path, &st) == 0 && S_ISDIR(st.st_mode);
+	if (*expired && !replaces(d, k, c, &o, true)) {
+		msg_set(m, 0,
+			"%s has a later time than backups in the chains behind it, so its chain "
+			"stays: a clock was wrong, or two directories were mixed",
+			c->latest);
+		d->warn(d, m->text);
+		*expired = false;
+	}
 	if (*expired && err && err != ERR_CORRUPT) { /* nobody knows what it holds */
 		msg_add(m,
 			"; its chain stays: remove it only if `paxfs backup --verify %s` succeeds",
@@ -234,9 +268,13 @@ static int judge_chain(struct backup_dir *d, const struct backup_chain *c, struc
 		*expired = false;
 	}
 	if (!err) {
-		k->backups += c->count;
-		k->has_complete |= complete;
+		k->v = mem_must_realloc(k->v, sizeof(*k->v) * (k->count + o.count));
+		for (uint32_t i = 0; i < o.count; i++)
+			k->v[k->count++] =
+				(struct kept_backup){c->archives[i], o.files[i].head.time_ns,
+						     o.files[i].head.omissions == 0};
 	}
+	close_chain(&o);
 	return ends_run(err) ? err : 0;
 }
 
@@ -258,13 +296,15 @@ int backup_dir_prune(struct backup_dir *d, struct msg *m)
 		if (expired && !verified) {
 			err = open_newest(d, true, m);
 			if (err)
-				return msg_wrap(m, err, "all old backups stay");
-			err = sync_newest(d, m); /* a killed run may have left that out */
+				msg_wrap(m, err, "all old backups stay");
+			else
+				err = sync_newest(d, m); /* a killed run may have left that out */
 			verified = true;
 		}
 		if (expired && !err)
 			err = remove_chain(d, &d->own[i], m);
 	}
+	mem_free(kept.v);
 	return err;
 }
 

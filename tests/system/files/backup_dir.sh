@@ -252,6 +252,20 @@ test_a_copy_of_two_disks_needs_a_choice() {
 	refuses 1 "^$later: incremental" "$PAXFS" restore both --into copy
 }
 
+test_a_copy_of_two_disks_keeps_the_latest_data() {
+	begin
+	nights 2 --full-every 1 --keep 1
+	nights 1
+	mv d first
+	mkdir d
+	nights 1
+	cp -a first/* d
+	refuses 0 'chain-000001/000-.* has a later time.*its chain stays' back_up --keep 2
+	has 1/0 2/0 2/1 2/2
+	nights 1 --keep 2
+	has 2/{0..3}
+}
+
 test_a_standby() {
 	begin
 	site_up b --nodes 1 --groups 1 --standby
@@ -298,8 +312,10 @@ test_old_disks_and_a_wrong_clock() {
 	has 1/0 1/1 2/0
 	refuses 1 'a clock was wrong' "$PAXFS" restore d --into copy
 	restores "$A/night" d/*/*2
-	nights 1 --keep 2
-	has 2/0 2/1
+	refuses 0 'its chain stays: a clock was wrong' back_up --keep 2
+	has 1/0 1/1 2/0 2/1
+	nights 1 --keep 1 --full-every 1
+	has 1/0 1/1 3/0
 }
 
 test_the_role_mirror_is_enough() {

@@ -135,6 +135,25 @@ static int adopt(struct node *n, fs_ino dir, fs_ino *out)
 	return err;
 }
 
+/* The entry has a hole from @at to @end, so the file must have had only zeros there. */
+static int check_hole(const struct node *n, struct fs_file *f, uint64_t at, uint64_t end)
+{
+	struct buf found = BUF_INIT;
+	int err = 0;
+
+	end = is_complete(n) ? 0 : u64_min(end, n->found_size);
+	for (; !err && at < end; at += BLOCK_SIZE) {
+		err = fs_seek(n->k->crew.fs, n->ino, at, false, &at);
+		if (err || at >= end)
+			break;
+		err = fs_read_noatime(f, at, u64_min(end - at, BLOCK_SIZE), &found);
+		for (size_t i = 0; !err && i < found.len; i++)
+			err = found.data[i] ? ERR_EXISTS : 0;
+	}
+	buf_release(&found);
+	return err == ERR_NO_DATA ? 0 : err;
+}
+
 /* Writes only behind the end that the file had. The bytes before it must be equal. */
 static int write_chunk(const struct node *n, struct fs_file *f, const struct chunk *c,
 		       uint64_t *end)
@@ -251,7 +270,7 @@ static int write_data(struct node *n)
 {
 	struct tree_crew *crew = &n->k->crew;
 	struct fs_file *f;
-	uint64_t end = n->found_size;
+	uint64_t end = n->found_size, hole = 0;
 	int err = fs_file_open(crew->fs, n->ino, FS_O_READ | FS_O_WRITE, &f);
 
 	if (err)
@@ -264,9 +283,14 @@ static int write_data(struct node *n)
 			continue;
 		}
 		TAILQ_REMOVE(&n->chunks, c, chain);
-		err = crew->err ? crew->err : write_chunk(n, f, c, &end);
+		err = crew->err ? crew->err : check_hole(n, f, hole, c->offset);
+		if (!err)
+			err = write_chunk(n, f, c, &end);
+		hole = c->offset + c->data.len;
 		free_chunk(n->k, c);
 	}
+	if (!err)
+		err = check_hole(n, f, hole, n->attr.size);
 	fs_file_close(f);
 	if (!err && end < n->attr.size)
 		err = fs_setattr(crew->fs, n->ino, FS_SET_SIZE, &n->attr, NULL);

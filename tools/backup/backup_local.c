@@ -214,6 +214,29 @@ static int put_piece(struct unpacker *u, int fd, uint64_t size, uint64_t offset,
 	return backup_write_all(fd, data.p + had, data.len - had);
 }
 
+/* The backup has a hole from @at to @end, so the file must have only zeros there. */
+static int check_hole(int fd, uint64_t at, uint64_t end)
+{
+	static const uint8_t zeros[4096];
+	uint8_t found[sizeof(zeros)];
+
+	while (at < end) {
+		off_t data = lseek(fd, (off_t)at, SEEK_DATA);
+		ssize_t n;
+
+		if (data < 0)
+			return errno == ENXIO ? 0 : errno;
+		at = (uint64_t)data;
+		if (at >= end)
+			break;
+		n = pread(fd, found, u64_min(end - at, sizeof(found)), data);
+		if (n <= 0 || memcmp(found, zeros, (size_t)n) != 0)
+			return n < 0 ? errno : EEXIST;
+		at += (size_t)n;
+	}
+	return 0;
+}
+
 static int open_file(const struct unpacker *u, const char *name, const struct stat *found)
 {
 	int flags = O_RDWR | O_NOFOLLOW | O_CLOEXEC | (found ? 0 : O_CREAT | O_EXCL);
@@ -228,17 +251,21 @@ static int open_file(const struct unpacker *u, const char *name, const struct st
 static int make_file(struct unpacker *u, const struct fs_tree_entry *e, const struct stat *found,
 		     fs_tree_read_fn *pull, void *source, struct msg *m)
 {
-	uint64_t offset, size = found ? (uint64_t)found->st_size : 0, end = size;
+	uint64_t offset, size = found ? (uint64_t)found->st_size : 0, end = 0;
 	int err = 0, fd = open_file(u, last_name(e->path), found);
 	struct slice data;
 
 	if (fd < 0)
 		return explain(errno, e->path, m);
 	while (!err && (err = pull(source, &offset, &data, m)) == 0 && data.len > 0) {
-		err = explain(put_piece(u, fd, size, offset, data), e->path, m);
-		end = u64_max(end, offset + data.len);
+		int error = check_hole(fd, end, u64_min(offset, size));
+
+		err = explain(error ? error : put_piece(u, fd, size, offset, data), e->path, m);
+		end = offset + data.len;
 	}
-	if (!err && end < e->attr.size)
+	if (!err)
+		err = explain(check_hole(fd, end, size), e->path, m);
+	if (!err && u64_max(end, size) < e->attr.size)
 		err = explain(error_of(ftruncate(fd, (off_t)e->attr.size)), e->path, m);
 	return close(fd) != 0 && !err ? explain(errno, e->path, m) : err;
 }

@@ -138,6 +138,19 @@ test_a_local_restore_spares_other_files() {
 	[ "$(cat aside/image empty && ls -A "$T/outside")" = mine ]
 }
 
+test_a_local_restore_compares_holes() {
+	begin
+	killed_at unlinkat 2 || [ $? = 137 ]
+	for mib in 0 3; do
+		cp "$A/sparse" out
+		echo mine | dd of=out/sparse bs=1M seek=$mib conv=notrunc status=none
+		refuses 1 'sparse: .*move it aside' killed_at write 1000
+	done
+	cp --sparse=never "$A/sparse" out
+	killed_at write 1000
+	is_exact out
+}
+
 test_invalid_archives_stay_inside() {
 	local link="1 2 120777 2 a $T/outside" before
 	begin

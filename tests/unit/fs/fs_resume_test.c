@@ -105,6 +105,7 @@ FSC_CASE(other_files_stay_as_they_are)
 	expect_spared(m, top, dir, "plain", "TE", 0);
 	expect_spared(m, top, dir, "plain", "text and more", 0);
 	expect_spared(m, top, dir, "plain", "te", 7);
+	expect_spared(m, top, dir, "sparse", "in a hole", 0);
 	expect_spared(m, top, dir, "up", "", 0);
 	expect_spared(m, top, dir, "tool", "#!", 0);
 	expect_spared(m, top, fsc_ino(m, dir, "acl"), "older than the default ACL", "", 0);

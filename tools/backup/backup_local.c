@@ -365,10 +365,13 @@ static const char *next_name(DIR *d)
 	return NULL;
 }
 
+/* Whoever can write to @top can give the marker's name to any directory in it. */
 static bool has_marker(int top, const char *marker)
 {
 	struct stat st;
 
+	if (fstat(top, &st) != 0 || st.st_uid != geteuid() || st.st_mode & 022)
+		return false;
 	return fstatat(top, marker, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode) &&
 	       st.st_uid == geteuid();
 }
@@ -389,7 +392,11 @@ static int check_top(int top, const char *dir, const char *marker, struct msg *m
 		if (!err)
 			err = msg_set(m, ERR_NOT_EMPTY,
 				      "%s is not empty: name a new directory with --local", dir);
-		backup_explain_marker(slice_str(name), m);
+		if (strcmp(name, marker) == 0)
+			msg_add(m, ". Its marker does not count, because another user owns it or "
+				   "can write to the directory");
+		else
+			backup_explain_marker(slice_str(name), m);
 	}
 	closedir(d);
 	return err;
@@ -418,10 +425,10 @@ static int begin(struct unpacker *u, const char *marker, struct msg *m)
 	err = check_top(u->top, dir, marker, m);
 	if (err)
 		return err;
+	u->resumes = has_marker(u->top, marker);
 	if (fchown(u->top, geteuid(), (gid_t)-1) != 0 || fchmod(u->top, 0700) != 0)
 		return msg_set(m, ERR_IO, "cannot make %s private: %s", dir, strerror(errno));
 	remove_acls(u->top);
-	u->resumes = has_marker(u->top, marker);
 	if (u->resumes || mkdirat(u->top, marker, 0700) == 0)
 		u->marker = openat(u->top, marker, OPEN_DIR | O_NOFOLLOW);
 	if (u->marker >= 0 && fsync(u->top) == 0)

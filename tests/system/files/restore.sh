@@ -124,6 +124,12 @@ test_a_local_restore_spares_other_files() {
 	(ulimit -f 1500 && refuses 1 'resumes it: image: File too large' "$PAXFS" restore d --local out)
 	refuses 1 'marks another restore' "$PAXFS" restore d/*/*/001-* --local out
 	refuses 1 'is running' flock out "$PAXFS" restore d --local out
+	chown 7 out
+	refuses 1 'marker does not count' "$PAXFS" restore d --local out
+	chown 0 out
+	chmod 777 out
+	refuses 1 'marker does not count' "$PAXFS" restore d --local out
+	chmod 700 out
 	mkdir aside
 	touch empty
 	echo mine >out/image

@@ -83,6 +83,7 @@ struct backup_selection {
 
 	/* results */
 	bool is_dir;
+	bool resumed; /* the target had the marker */
 	uint64_t entries, bytes, left_out;
 };
 

@@ -464,6 +464,7 @@ int backup_local_restore(struct backup_selection *s, const struct backup_local *
 	struct unpacker u = {.to = to, .top = -1, .marker = -1, .dir = -1};
 	int err = begin(&u, s->marker, m);
 
+	s->resumed = u.resumes;
 	if (!err)
 		err = backup_each(s, make_entry, &u, m);
 	if (!err)

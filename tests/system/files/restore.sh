@@ -157,6 +157,14 @@ test_a_local_restore_compares_holes() {
 	is_exact out
 }
 
+test_a_skipped_file_may_be_half_written() {
+	begin
+	(ulimit -f 1500 && refuses 1 'image: File too large' "$PAXFS" restore d --local out)
+	rm d/*/*/001-*
+	refuses 1 'may be incomplete or wrong' "$PAXFS" restore d --local out --skip-damaged
+	[ -s out/image ]
+}
+
 test_invalid_archives_stay_inside() {
 	local link="1 2 120777 2 a $T/outside" before
 	begin

@@ -72,13 +72,14 @@ static bool note_entry(void *ctx, const struct fs_dirent *d)
 	return !c->markers.text[0];
 }
 
-/* ERR_NOT_FOUND: @dir lacks the marker of @s. */
-static int find_marker(struct fs *fs, fs_ino dir, const struct backup_selection *s)
+/* ERR_NOT_FOUND: @dir lacks the marker of @s. Sets s->resumed. */
+static int find_marker(struct fs *fs, fs_ino dir, struct backup_selection *s)
 {
 	struct fs_attr a;
 	int err = fs_lookup(fs, dir, slice_str(s->marker), &a);
 
-	return !err && a.uid != 0 ? ERR_NOT_FOUND : err;
+	s->resumed = !err && a.uid == 0;
+	return !err && !s->resumed ? ERR_NOT_FOUND : err;
 }
 
 int backup_find_target(struct fs *fs, const char *into, struct backup_selection *s, fs_ino *dir,

@@ -74,6 +74,9 @@ static int tell_restored(struct backup_args *a, const struct backup_selection *m
 			a->local, (unsigned long long)a->refusals);
 	if (!made->left_out)
 		return rc;
+	if (made->resumed)
+		cli_error(0, "warning: if a damaged file exists nevertheless, the interrupted "
+			     "restore wrote it, and it may be incomplete or wrong");
 	return cli_error(CLI_FAILED, "left out %llu damaged %s", (unsigned long long)made->left_out,
 			 made->left_out == 1 ? "file" : "files");
 }

@@ -28,7 +28,7 @@ trap '[ -z "$qemu" ] || kill "$qemu"; rm -rf "$work"' EXIT
 trap 'exit 125' INT TERM
 mkdir -p "$work/ram/job"
 cp "$here/init.sh" "$work/ram/init"
-echo "BUILD=/build exec ${*@Q}" >"$work/ram/job/command"
+echo "BUILD=/build GUEST_SHIFT=${GUEST_SHIFT:-0} exec ${*@Q}" >"$work/ram/job/command"
 tar -cf "$work/ram/job/settings.tar" -C / --ignore-failed-read var/lib/dpkg/status \
 	etc/{alternatives,chromium.d,fonts,fuse.conf,group,ld.so.cache,mke2fs.conf,nsswitch.conf,os-release,passwd,ssl/openssl.cnf} 2>/dev/null
 cp "$kernel/initramfs" "$work/"

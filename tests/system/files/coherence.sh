@@ -7,7 +7,7 @@ MNT3=$T/mnt3
 # run_case CASE DIR...: what hangs in the kernel is freed by cutting the mount off, and is a failure
 run_case() {
 	local rc=0
-	timeout -k 1 60 "$PROG/coherence" "$@" || rc=$?
+	timeout -k 1 $((60 << ${GUEST_SHIFT:-0})) "$PROG/coherence" "$@" || rc=$?
 	[ $rc -eq 0 ] && return 0
 	[ $rc -lt 124 ] || umount -f "$2"
 	die "coherence $1: exit $rc"

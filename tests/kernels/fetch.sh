@@ -5,7 +5,7 @@
 set -euo pipefail
 series=$1 dir=$2
 PATH=$PATH:/usr/sbin:/sbin
-MODULES=(virtio_pci virtio_blk 9pnet_virtio 9p crc32c_generic ext4 fuse loop overlay veth sch_tbf)
+MODULES=(virtio_pci virtio_blk 9pnet_virtio 9p crc32c_generic ext4 fuse loop overlay veth sch_tbf tcp_diag)
 
 newest() {
 	apt-cache search --names-only "^linux-image-${series//./\\.}\\.[0-9]+[-+][0-9deb+]+-amd64\$" |

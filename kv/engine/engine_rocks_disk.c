@@ -6,8 +6,11 @@
  * next one. */
 #include <rocksdb/c.h>
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -51,12 +54,42 @@ int rocks__disk_error_code(const char *text)
 	return ERR_CORRUPT;
 }
 
-static bool takes_direct_io(const char *dir)
+/* With data=journal or fscrypt, ext4 silently uses its cache. It then allows unaligned reads. */
+static bool ignores_direct_io(int fd)
+{
+	struct statfs fs;
+	char byte;
+
+	return fstatfs(fd, &fs) == 0 && fs.f_type == EXT4_SUPER_MAGIC && pread(fd, &byte, 1, 1) == 1;
+}
+
+static void drop_cached_files(const char *path)
+{
+	DIR *dir = opendir(path);
+
+	for (const struct dirent *e; dir && (e = readdir(dir)) != NULL;) {
+		/* Closing the file LOCK would release RocksDB's lock. */
+		bool has_data = strstr(e->d_name, ".sst") || strstr(e->d_name, ".blob");
+		int fd = has_data ? openat(dirfd(dir), e->d_name, O_RDONLY | O_CLOEXEC) : -1;
+
+		if (fd < 0)
+			continue;
+		(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+		close(fd);
+	}
+	if (dir)
+		closedir(dir);
+}
+
+/* Returns whether the files open with O_DIRECT. */
+static bool bypass_cache(const char *dir)
 {
 	char *path = mem_must_printf("%s/CURRENT", dir);
 	int fd = open(path, O_RDONLY | O_DIRECT | O_CLOEXEC);
 
 	mem_free(path);
+	if (fd < 0 || ignores_direct_io(fd))
+		drop_cached_files(dir);
 	return fd >= 0 && close(fd) == 0;
 }
 
@@ -69,7 +102,7 @@ static int open_copy(struct rocks *copy)
 
 	rocksdb_get_options_from_string(plain, COPY_OPTIONS, o, &text);
 	CHECK(text == NULL);
-	rocksdb_options_set_use_direct_reads(o, takes_direct_io(copy->dir));
+	rocksdb_options_set_use_direct_reads(o, bypass_cache(copy->dir));
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
 		options[i] = o;
 		names[i] = rocks__family_name(i);

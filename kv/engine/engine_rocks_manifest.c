@@ -236,6 +236,7 @@ static int compare(const struct rocks_manifest *m, const char *name, struct slic
 		fd = openat(m->dir_fd, name, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return read_error();
+	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED); /* ext4 may ignore O_DIRECT */
 	err = writer < 0 || is_same_file(fd, writer) ? compare_open(fd, want) : ERR_CORRUPT;
 	close(fd);
 	return err;

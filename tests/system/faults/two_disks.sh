@@ -290,6 +290,25 @@ test_a_successor_takes_a_new_hard_disk() {
 	faulty_mount
 	nothing_lost
 }
+test_a_scrub_reads_past_a_journal() { # with data=journal, ext4 ignores O_DIRECT
+	local size
+	for size in 1M 20K; do # a cell, and a blob
+		begin
+		mkfs.ext4 -qF -b 4096 -J size=4 "$T/image$size" 600M
+		mount --mkdir -o loop,data=journal "$T/image$size" "$T/hdd1"
+		NODE_OPTIONS=(--data "$T/hdd1/data" --blocks "$T/hdd1/blocks")
+		found 1 1
+		head -c $size "$T/pool" | px put file
+		flushed
+		fsfreeze -f "$T/hdd1" # empties the journal
+		fsfreeze -u "$T/hdd1"
+		px get file >/dev/null
+		perl "$(dirname "$0")/../lib/find_data.pl" flip "$T/pool" 10000 "$T/image$size"
+		px scrub --wait -t 60 -o json >"$T/json" || [ $? = 1 ]
+		jq -e 'any(.findings[]; .fault == "unreadable")' "$T/json"
+		rm "$T/image$size"
+	done
+}
 
 # ---- services, with a systemctl that only runs the unit's command ----
 

@@ -103,11 +103,20 @@ void kv__scrub_send(struct node_group *g, const struct kv_scrub_vote *v)
 	kv__scrub_send_to(g, PAXOS_BALLOT_NODE(v->id.ballot), v);
 }
 
-static void send_beat(const struct scrub_check *c)
+static void send_beat(struct node_group *g, struct kv_scrub_id id)
 {
-	kv__scrub_send(c->group, &(struct kv_scrub_vote){.group = c->group->id,
-							 .id = c->vote.id,
-							 .kind = KV_VOTE_BUSY});
+	kv__scrub_send(g, &(struct kv_scrub_vote){.group = g->id, .id = id, .kind = KV_VOTE_BUSY});
+}
+
+/* The leader would take a member that mends in silence for absent. */
+static void send_beats(struct kv_node *n)
+{
+	for (const struct scrub_check *c = n->scrub.checks; c; c = c->next)
+		if (!c->stale)
+			send_beat(c->group, c->vote.id);
+	for (uint32_t i = 0; i < n->group_count; i++)
+		if (n->list[i]->repair.mend.vote && n->list[i]->repair.mend.round)
+			send_beat(n->list[i], n->list[i]->repair.mend.vote->id);
 }
 
 static void run_step(struct work_item *w)
@@ -201,15 +210,13 @@ static void tend_checks(struct kv_node *n, uint64_t now_ns)
 	struct scrub_check *c;
 
 	drop_stale(n);
+	if (now_ns >= s->beat_ns + KV_SCRUB_BEAT_NS) {
+		s->beat_ns = now_ns;
+		send_beats(n);
+	}
 	if (!s->checks)
 		return;
 	tend_at(n, now_ns + TICK_NS);
-	if (now_ns >= s->beat_ns + KV_SCRUB_BEAT_NS) {
-		s->beat_ns = now_ns;
-		for (c = s->checks; c; c = c->next)
-			if (!c->stale)
-				send_beat(c);
-	}
 	if (s->stepping || (!s->worker && work_queue_new(n->loop, "scrub", &s->worker) != 0))
 		return;
 	if (now_ns < s->step_ns) {
@@ -243,7 +250,7 @@ static void queue_check(struct node_group *g, const struct kv_scrub_vote *tally,
 	c->check = job->check;
 	job->check = NULL;
 	c->vote = *tally;
-	send_beat(c);
+	send_beat(g, c->vote.id);
 }
 
 /* ---- the groups that this node leads ---- */

@@ -309,6 +309,18 @@ test_a_scrub_reads_past_a_journal() { # with data=journal, ext4 ignores O_DIRECT
 		rm "$T/image$size"
 	done
 }
+test_a_slow_repair_counts_as_damage() {
+	store_on 3 8000 300
+	lead_all 3
+	head -c 1M "$T/pool" | px put file
+	flushed
+	lead_all 1
+	flip_data 3 "$T/pool" 500000
+	bad_disk 3 "delay=50000 sync $T/hdd3/* k=1" # longer than all tries of a silent member
+	exits 0 'node 3 has damaged data on its disk: repaired' px scrub --wait -t 100
+	node_kill 3
+	exits 1 'groups; 2 copies were not checked' px scrub --wait -t 100
+}
 
 # ---- services, with a systemctl that only runs the unit's command ----
 

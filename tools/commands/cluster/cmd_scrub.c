@@ -298,9 +298,21 @@ static void add_copies(struct msg *m, uint32_t count, const char *one, const cha
 		msg_add(m, "; %u %s", count, count == 1 ? one : many);
 }
 
+/* A copy that has stopped for its repair takes no part in a scrub. */
+static uint32_t count_reported(const struct census *c)
+{
+	uint32_t count = 0;
+
+	for (uint32_t id = 0; id < NODES_MAX; id++)
+		for (uint32_t i = 0; c->survey.of[id] && i < c->roster.group_count; i++)
+			count += kv_report_group(c->survey.of[id], i)->repair != KV_REPAIR_NONE;
+	return count;
+}
+
 static void sum_up(const struct steering *s, const struct sums *sum, struct msg *m)
 {
 	const struct scrubbing *x = s->ctx;
+	uint32_t reported = count_reported(s->census);
 	char size[16];
 
 	status_size(size, sum->bytes);
@@ -311,7 +323,7 @@ static void sum_up(const struct steering *s, const struct sums *sum, struct msg 
 	msg_add(m, "%s checked in %u groups", size, x->count - sum->never);
 	if (sum->running)
 		msg_add(m, ", of which %u still run%s", sum->running, sum->running == 1 ? "s" : "");
-	if (sum->repaired + sum->damaged + sum->suspects == 0 &&
+	if (sum->repaired + sum->damaged + sum->suspects + sum->missed + reported == 0 &&
 	    sum->files.rewritten + sum->files.damaged == 0)
 		msg_add(m, "; no damage found");
 	add_copies(m, sum->repaired, "damaged copy is repaired", "damaged copies are repaired");
@@ -321,6 +333,8 @@ static void sum_up(const struct steering *s, const struct sums *sum, struct msg 
 	add_copies(m, sum->damaged, "copy is still damaged", "copies are still damaged");
 	add_copies(m, sum->suspects, "copy was left damaged by the last scrub",
 		   "copies were left damaged by the last scrub");
+	if (reported > sum->damaged + sum->repaired)
+		add_copies(m, reported, "copy reports damage", "copies report damage");
 	if (sum->only_copies)
 		msg_add(m, ". There is no other copy to repair from: check the disk, and restore the "
 			   "files that cannot be read from a backup");

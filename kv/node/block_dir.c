@@ -32,6 +32,8 @@ static int cannot(const char *what, const char *path, struct msg *m)
 
 static int missing(const char *path, struct msg *m)
 {
+	if (errno != ENOENT)
+		return cannot("open", path, m);
 	return msg_set(m, ERR_AMNESIA, "the --blocks disk is missing: %s: %s; mount it if you can",
 		       path, strerror(errno));
 }
@@ -186,6 +188,7 @@ bool block_dir_is_gone(const struct block_dir *b, const struct datadir *data)
 
 	if (fstatat(data->fd, BLOCK_DIR_LINK, &linked, 0) != 0 || fstat(b->fd, &opened) != 0)
 		return errno != ENOMEM;
+	errno = ENOENT;
 	return !is_same(&linked, &opened);
 }
 
@@ -231,11 +234,27 @@ static int check_single(const struct datadir *data, const struct block_dir *b, s
 	return err;
 }
 
+/* This permits no successor: the node's own disk is probably sound, and mounted elsewhere. */
+static int check_swapped(const struct block_dir *b, uint64_t predecessor, struct msg *m)
+{
+	bool is_absent = access(b->path, F_OK) != 0 && errno == ENOENT;
+	char *other = is_absent ? find_other(b->path, predecessor) : NULL;
+
+	if (!other)
+		return 0;
+	(void)msg_set(m, 0,
+		      "the --blocks disk belongs to another node: it has %s instead of %s; check "
+		      "whether two disks are swapped",
+		      other, strrchr(b->path, '/') + 1);
+	mem_free(other);
+	return ERR_IDENTITY;
+}
+
 static int lock(struct block_dir *b, struct msg *m)
 {
 	b->fd = open(b->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (b->fd < 0)
-		return errno == ENOENT ? missing(b->path, m) : cannot("open", b->path, m);
+		return missing(b->path, m);
 	if (flock(b->fd, LOCK_EX | LOCK_NB) == 0)
 		return 0;
 	if (errno != EWOULDBLOCK)
@@ -299,6 +318,8 @@ static int open_chosen(const struct datadir *data, struct block_dir *b, uint64_t
 	CHECK(birth_of(b->path) == data->birth);
 	if (!err && is_new && links)
 		err = create(data, b, predecessor, m);
+	if (!err)
+		err = check_swapped(b, predecessor, m);
 	if (!err)
 		err = lock(b, m);
 	if (!err && links && (err = check_cells(b, b->path, m)) != 0 && is_new)

@@ -22,7 +22,8 @@ int block_dir_open(const struct datadir *data, const char *parent, struct block_
 		   struct msg *m);
 /* A copy of @data has started on the files in @blocks since. Both need only `path` and `fd`. */
 bool block_dir_is_newer(const struct datadir *blocks, const struct datadir *data);
-/* The link no longer leads to the open directory. Any thread; it does not wait for that disk. */
+/* The link no longer leads to the open directory; errno says why.
+ * Any thread; it does not wait for that disk. */
 bool block_dir_is_gone(const struct block_dir *b, const struct datadir *data);
 /* Before datadir_close(). If that will clear @data, this removes the unused directory. */
 void block_dir_close(struct block_dir *b, const struct datadir *data);

@@ -1,5 +1,6 @@
 #include "kv/node/block_disk.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
 #include <sys/statvfs.h>
@@ -47,10 +48,13 @@ struct block_disk {
 /* Otherwise each replica would count as damaged, and its repair would fill the other disk. */
 static void die_if_gone(const struct block_disk *d)
 {
-	if (block_dir_is_gone(&d->dir, d->data))
-		logger_die("the --blocks disk is missing: %s/" BLOCK_DIR_LINK
-			   " no longer leads to %s",
-			   d->data->path, d->dir.path);
+	if (!block_dir_is_gone(&d->dir, d->data))
+		return;
+	if (errno != ENOENT)
+		logger_die("a disk has failed: cannot follow %s/" BLOCK_DIR_LINK " to %s: %s",
+			   d->data->path, d->dir.path, strerror(errno));
+	logger_die("the --blocks disk is missing: %s/" BLOCK_DIR_LINK " no longer leads to %s",
+		   d->data->path, d->dir.path);
 }
 
 /* ---- the device ---- */

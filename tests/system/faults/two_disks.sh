@@ -321,6 +321,24 @@ test_a_slow_repair_counts_as_damage() {
 	node_kill 3
 	exits 1 'groups; 2 copies were not checked' px scrub --wait -t 100
 }
+test_swapped_and_failing_disks_are_named() {
+	begin
+	make_disk 0 xfs:320
+	move_mount "$T/data/n0" "$T/hdd1"
+	hard_disk "$T/hdd2" 100
+	NODE_OPTIONS=(--blocks "$T/hdd1")
+	found 1 1
+	serve 2 --id 2 --blocks "$T/hdd2"
+	node_kill 2
+	xfs_io -xc shutdown "$T/hdd1"
+	soon gone "$(pid_of n1)"
+	says 1 'a disk has failed.*Input/output error'
+	refuses 1 'disk: cannot open.*Input/output error' --blocks "$T/hdd1"
+	umount -l "$T/hdd1"
+	move_mount "$T/hdd2" "$T/hdd1"
+	touch "$T/data/n1/replace"
+	refuses 1 'two disks are swapped'
+}
 
 # ---- services, with a systemctl that only runs the unit's command ----
 

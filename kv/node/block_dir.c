@@ -286,7 +286,7 @@ static int count_start(const struct datadir *data, const struct block_dir *b, st
 {
 	const struct datadir disk = {.path = b->path, .fd = b->fd};
 	uint8_t next[8];
-	int err;
+	int err = 0;
 
 	if (block_dir_is_newer(&disk, data))
 		return msg_set(
@@ -295,7 +295,10 @@ static int count_start(const struct datadir *data, const struct block_dir *b, st
 			"directory if you can",
 			data->path, b->path);
 	le64_put(next, u64_max(read_starts(data), read_starts(&disk)) + 1);
-	err = datadir_write(data, STARTS, slice_of(next, sizeof(next)), m);
+	if (read_starts(&disk) < read_starts(data))
+		err = datadir_write(data, BLOCK_DIR_STALE, slice_of(next, sizeof(next)), m);
+	if (!err)
+		err = datadir_write(data, STARTS, slice_of(next, sizeof(next)), m);
 	if (!err && (err = datadir_write(&disk, STARTS, slice_of(next, sizeof(next)), m)) != 0)
 		(void)msg_wrap(m, err, "the --blocks disk");
 	return err == ERR_NOSPACE ? msg_set(m, 0, "%s", "") : err;

@@ -97,6 +97,11 @@ static void judge_blocks_disk(const json_t *v, uint32_t node, struct health *h)
 		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
 			     "the --blocks disk of node %u stalls: a call has waited for %lld s", node,
 			     get(v, "blocks_stall_s"));
+	if (get(v, "blocks_stale"))
+		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
+			     "the --blocks disk of node %u may be an old copy: keep all other nodes "
+			     "until `paxfs scrub --wait` has checked it",
+			     node);
 	if (get(v, "blocks_unused"))
 		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
 			     "the --blocks disk of node %u gets no new data: it needs ext4 or XFS "

@@ -218,6 +218,7 @@ static void put_disks(struct vitals *v, json_t *o)
 	vitals_put(o, "blocks_free", d.blocks_free);
 	vitals_put(o, "blocks_stall_s", d.blocks_stall_ns / NS_PER_S);
 	vitals_put(o, "blocks_unused", d.blocks_unused);
+	vitals_put(o, "blocks_stale", d.blocks_stale);
 }
 
 json_t *vitals_json(struct vitals *v, uint32_t window_s)

@@ -63,7 +63,11 @@ static void take_vote(struct kv_node *n, uint32_t from, const struct kv_scrub_vo
 
 	if (g)
 		kv__tally_vote(g, from, v);
-	if (!g || !g->scrub.scrubber || v->kind >= KV_VOTE_TALLY)
+	if (!g || !g->scrub.scrubber)
+		return;
+	if (v->kind == KV_VOTE_COMPARE && v->bytes > 0 && !g->scrub.scrubber->record.running)
+		kv_scrubber_request(g->scrub.scrubber, g->scrub.scrubber->record.number + 1);
+	if (v->kind >= KV_VOTE_TALLY)
 		return;
 	kv_scrubber_vote(g->scrub.scrubber, from, v, env_mono_ns(n->env));
 	if (v->kind != KV_VOTE_BUSY)
@@ -312,6 +316,7 @@ void kv__scrub_tend(struct kv_node *n)
 		return;
 	kv__copies_tend(n);
 	kv__tally_tend(n);
+	kv__stale_blocks_tend(n);
 	tend_checks(n, t.mono_ns);
 	tend_scrubbers(n, &t);
 }
@@ -371,6 +376,7 @@ static void take_command(struct node_group *g, struct kv_job *job)
 	}
 	tally = kv__tally_checked(g, c.id, buf_slice(&job->out));
 	queue_check(g, &tally, job);
+	kv__stale_blocks_follow(g, &c.record);
 	g->scrub.counts = c.counts;
 	dispute_checked(&g->repair.copy.dispute, job->applied, c.counts && kv__copy(g)->is.member);
 	if (job->applied <= g->scrub.replayed)

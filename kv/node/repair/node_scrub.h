@@ -26,13 +26,18 @@ struct node_scrub {
 	uint64_t beat_ns;	    /* when the leaders last heard of these checks */
 	uint64_t read_bytes, findings;
 	struct node_tally tally;
+	uint64_t stale_ns; /* wall clock, when this start found old block files; or 0 */
 };
+
+enum stale_stage { STALE_NEW, STALE_ASKED, STALE_SCRUBBING, STALE_CHECKED };
 
 struct group_scrub {
 	struct kv_scrubber *scrubber; /* NULL unless the replica leads */
 	uint64_t replayed; /* verdicts up to this slot are about an engine that is gone */
 	struct group_tally tally;
 	bool counts; /* the last CHECK did */
+	enum stale_stage stale;
+	uint64_t stale_ask_ns; /* of the next request for a scrub */
 };
 
 void kv__scrub_load(struct node_group *g); /* before its first job */
@@ -44,6 +49,11 @@ void kv__scrub_send(struct node_group *g, const struct kv_scrub_vote *v); /* to 
 void kv__scrub_vote(struct kv_node *n, uint32_t from, struct slice body);
 void kv__scrub_request(struct kv_node *n, const struct kv_caller *c, struct slice body);
 void kv__scrub_free(struct kv_node *n); /* after the threads have ended */
+
+/* ---- stale_blocks.c ---- */
+void kv__stale_blocks_load(struct kv_node *n);
+void kv__stale_blocks_tend(struct kv_node *n);
+void kv__stale_blocks_follow(struct node_group *g, const struct kv_scrub *r); /* of each CHECK */
 
 /* ---- node_scrub_status.c ---- */
 void kv__scrub_log(struct node_group *g, const struct kv_scrub *was, const struct kv_scrub *is);

@@ -84,6 +84,7 @@ struct kv_disks kv_node_disks(struct kv_node *n)
 				 .blocks_stall_ns = blocks.stall_ns,
 				 .data_short = ledger->data_short,
 				 .data_limits = ledger->data_limits || !ledger->counts,
+				 .blocks_stale = n->scrub.stale_ns != 0,
 				 .blocks_unused = !kv__blocks_are_used(n)};
 }
 

@@ -82,6 +82,7 @@ struct kv_disks { /* bytes */
 	uint64_t blocks_stall_ns;
 	bool data_short, data_limits; /* as in struct space_blocks */
 	bool blocks_unused;	      /* new blocks go to the engine */
+	bool blocks_stale;	      /* the files may be an old copy, and await a scrub */
 };
 struct kv_disks kv_node_disks(struct kv_node *n);
 

@@ -339,6 +339,29 @@ test_swapped_and_failing_disks_are_named() {
 	touch "$T/data/n1/replace"
 	refuses 1 'two disks are swapped'
 }
+test_an_old_hard_disk_is_scrubbed() {
+	store_on 3 8000 300
+	put_many early 8
+	flushed
+	node_kill 3 TERM
+	cp -a "$T/data/n3/blocks/" "$T/old-blocks"
+	start 3
+	lead_all 3
+	put_many late 8
+	flushed
+	lead_all 1
+	exits 0 'no scrub has run yet' px scrub --status
+	node_kill 3 TERM
+	cp -a "$T"/old-blocks/* "$T/data/n3/blocks/"
+	start 3 --scrub-rate 64K
+	soon finds 'disk of node 3 may be an old copy'
+	node_kill 3 # the counts are equal by now
+	start 3
+	soon says 3 'a scrub has checked the --blocks disk'
+	says 3 'this replica is repaired'
+	soon holds health 'all(.findings[]; .text | test("old copy") | not)'
+	exits 0 'no damage found' px scrub --wait -t 60
+}
 
 # ---- services, with a systemctl that only runs the unit's command ----
 

@@ -7,6 +7,8 @@
 #include "kv/engine/engine_patch.h"
 
 #define SEARCH_RECORDS 16u
+#define SPILL_RECORDS  1024u /* that one step looks at */
+#define SPILL_BLOCKS   16u   /* that it moves */
 
 static struct engine_pos pos_of(const struct engine_key *key)
 {
@@ -128,4 +130,49 @@ int engine_mend_take(struct engine_group *g, const struct engine_key *key, uint6
 		return err ? err : ERR_STALE;
 	replace(g, pos, buf_slice(&v->bytes));
 	return 0;
+}
+
+/* ---- blocks that found no late cell ---- */
+
+/* Moves @key to the first whole block in a blob. ERR_BUSY: *@left has run out. ERR_NOT_FOUND. */
+static int find_spilled(struct engine_group *g, struct engine_key *key, uint32_t *left)
+{
+	struct engine_pos to = {.table = TABLE_BLOCK + 1};
+	struct engine_source *s = engine__source(g, pos_of(key), to, true);
+	int err;
+
+	for (; s->valid && *left > 0 && s->value.len != ENGINE_HEAD_SIZE + CELL_SIZE; --*left)
+		s->ops->next(s);
+	err = s->err ? s->err : ERR_NOT_FOUND;
+	if (s->valid) {
+		(void)buf_set(&key->bytes, s->pos.key);
+		buf_must(&key->bytes);
+		err = *left > 0 ? 0 : ERR_BUSY;
+	}
+	s->ops->free(s);
+	return err;
+}
+
+int engine_mend_unspill(struct engine_group *g, struct engine_key *key, uint32_t *moved)
+{
+	uint32_t left = SPILL_RECORDS;
+	struct buf value = BUF_INIT;
+	int err = 0;
+
+	key->table = TABLE_BLOCK;
+	for (unsigned i = 0; i < SPILL_BLOCKS; i++) {
+		err = find_spilled(g, key, &left);
+		if (!err)
+			err = engine_get(g, TABLE_BLOCK, buf_slice(&key->bytes), &value);
+		if (err)
+			break;
+		replace(g, pos_of(key), buf_slice(&value));
+		++*moved;
+		buf_add_u8(&key->bytes, 0); /* the block may have become a blob again */
+		buf_must(&key->bytes);
+	}
+	buf_release(&value);
+	if (err == ERR_NOT_FOUND)
+		return 0;
+	return err ? err : ERR_BUSY;
 }

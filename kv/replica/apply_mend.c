@@ -15,6 +15,8 @@ int apply_mend(struct engine_group *g, uint64_t epoch, struct apply_origin rescu
 		return engine_mend_give(g, &m->key, m->slot, &m->value);
 	}
 	m->slot = engine_applied(g);
+	if (m->step == APPLY_MEND_UNSPILL)
+		return engine_mend_unspill(g, &m->key, &m->mended);
 	if (m->step == APPLY_MEND_FIND)
 		return engine_mend_find(g, &m->key, &m->mended);
 	if (rescued.epoch && m->value.epoch == rescued.epoch && m->value.to <= rescued.slot)

@@ -8,6 +8,7 @@ enum apply_mend_step {
 	APPLY_MEND_FIND, /* key -> key, slot, mended */
 	APPLY_MEND_GIVE, /* key, slot -> value */
 	APPLY_MEND_TAKE, /* key, value -> mended */
+	APPLY_MEND_UNSPILL, /* key -> key, mended */
 };
 
 struct apply_mend {

@@ -171,6 +171,7 @@ static void on_timer(struct env_timer *timer)
 		kv__quotas_tend(n);
 		kv__movers_tend(n);
 		kv__scrub_tend(n);
+		kv__spill_tend(n);
 	}
 	at = kv__steward_tick(n);
 	if (kv__is_marked(n) && t.mono_ns + wait < at)

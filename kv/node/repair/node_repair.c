@@ -182,7 +182,7 @@ int kv__repair_offered(struct node_group *g, uint64_t slot, uint64_t bytes)
 
 	if (err && err != ERR_BUSY)
 		return err;
-	if (!kv__space_fits(g, false, true, bytes))
+	if (!kv__space_fits(g, false, true, bytes) || kv__spill_must_wait(g->node, bytes))
 		return ERR_NOSPACE;
 	if (kv__copy_step(g, (struct copy_event){COPY_OFFERED, .offer = {slot, err != 0}}) != COPY_WHOLE)
 		return ERR_STALE;

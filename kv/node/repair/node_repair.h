@@ -26,6 +26,11 @@ struct node_repair {
 	uint32_t keys_writing; /* writes of that file */
 	uint64_t keys_changes; /* of all groups' notes, at the last one */
 
+	/* node_spill.c */
+	bool unspills;		    /* its fiber runs, and counts among the rounds */
+	bool unspilled[GROUPS_MAX]; /* the --blocks disk has had space since this group's pass began */
+	uint64_t spill_ns;	    /* a repair first lacked space there beside an old engine; or 0 */
+
 	/* node_rebuild.c */
 	bool has_aside;		       /* an old engine is kept */
 	bool broken;		       /* this one is, and runs without compaction */
@@ -87,6 +92,10 @@ void kv__bad_keys_load(struct kv_node *n);
 int kv__engine_open(struct kv_node *n, struct msg *m);
 void kv__rebuild_tend(struct kv_node *n); /* a repair has begun or ended, or a rebuild is due */
 void kv__rebuild_hear(struct node_peer *p, const struct kv_report *r); /* NULL: one of level 1 */
+
+/* ---- node_spill.c ---- */
+bool kv__spill_must_wait(struct kv_node *n, uint64_t bytes); /* a repair of this size */
+void kv__spill_tend(struct kv_node *n);			     /* every KV_POLL_NS */
 
 /* ---- node_recheck.c ---- */
 void kv__recheck_tend(struct node_group *g, bool resumed);

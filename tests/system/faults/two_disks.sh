@@ -362,6 +362,34 @@ test_an_old_hard_disk_is_scrubbed() {
 	soon holds health 'all(.findings[]; .text | test("old copy") | not)'
 	exits 0 'no damage found' px scrub --wait -t 60
 }
+blobs_below() { [ "$(cat /dev/null "$T/data/n$1"/engine/*.blob | wc -c)" -lt $(($2 << 20)) ]; } # blobs_below NODE MIB
+has_spilled() { flushed && ! blobs_below 3 8; }
+test_spilled_blocks_move_back() {
+	store_on 3 350 200 # only a short disk frees replaced blobs at once
+	node_kill 3 TERM
+	put_many missed 24
+	if cat /dev/zero >"$T/hdd3/ballast"; then return 1; fi
+	start 3
+	soon has_spilled
+	rm "$T/hdd3/ballast"
+	soon says 3 'moved [0-9]* blocks'
+	soon blobs_below 3 1
+	node_kill 3
+	start 3
+	is_sound
+}
+test_a_repair_uses_the_ssd_last() {
+	store_on 3 8000 170
+	put_many old 88
+	flushed
+	node_kill 3 TERM
+	for f in "$T"/data/n3/engine/MANIFEST-*; do printf XXXX | dd of="$f" bs=1 seek=20 conv=notrunc; done
+	start 3
+	soon says 3 'group=1: this replica is repaired'
+	says 3 'the repair needs the space of the old engine'
+	blobs_below 3 1
+	exits 0 'no damage found' px scrub --wait -t 60
+}
 
 # ---- services, with a systemctl that only runs the unit's command ----
 

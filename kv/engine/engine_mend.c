@@ -62,6 +62,11 @@ static bool examine(struct engine_group *g, struct engine_pos pos, struct buf *v
 	return false;
 }
 
+bool engine_seek_bad_key(struct engine_group *g, struct engine_key *key)
+{
+	return engine__is_bad(g, pos_of(key)) || engine__note_next(g, TODO_MEND, false, key);
+}
+
 int engine_mend_find(struct engine_group *g, struct engine_key *key, uint32_t *mended)
 {
 	struct engine_key place = {0};

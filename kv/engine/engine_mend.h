@@ -41,6 +41,9 @@ struct engine_value {	/* the key has had these bytes at all slots from `from` to
 	struct buf bytes;
 };
 
+/* Moves @key to the first noted bad key at or behind it; false: there is none. Any thread. */
+bool engine_seek_bad_key(struct engine_group *g, struct engine_key *key);
+
 /* Moves @key, zeroed at first, on to the next bad key. It writes a value that is readable again to
  * a new place, and adds 1 to *@mended. ERR_BUSY: call again. ERR_NOT_FOUND: no key is left. */
 int engine_mend_find(struct engine_group *g, struct engine_key *key, uint32_t *mended);

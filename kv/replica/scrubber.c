@@ -350,7 +350,25 @@ static void call_witnesses(struct kv_scrubber *s, const struct paxos_status *p)
 		w->nodes[w->count] = s->voters[w->count].node;
 }
 
-/* If nobody can read the range, nobody knows its end: then the rest of the table is skipped. */
+static bool precedes(const struct kv_scrub_place *a, const struct kv_scrub_place *b)
+{
+	if (a->table != b->table)
+		return a->table < b->table;
+	return slice_cmp(slice_of(a->key, a->len), slice_of(b->key, b->len)) < 0;
+}
+
+/* Nobody can read the range. Unless a vote ends behind a bad key, the rest of the table is skipped. */
+static struct kv_scrub_place behind_damage(const struct kv_scrubber *s)
+{
+	struct kv_scrub_place next = {.table = s->record.at.table + 1};
+
+	for (const struct kv_scrubber_voter *v = s->voters; v < s->voters + s->voter_count; v++)
+		if (v->vote.kind == KV_VOTE_UNREADABLE && precedes(&s->record.at, &v->vote.end) &&
+		    precedes(&v->vote.end, &next))
+			next = v->vote.end;
+	return next;
+}
+
 static void advance(struct kv_scrubber *s, const struct tally *t, const struct kv_scrubber_facts *f)
 {
 	struct kv_scrub *r = &s->next.record;
@@ -359,7 +377,7 @@ static void advance(struct kv_scrubber *s, const struct tally *t, const struct k
 		r->at = t->best->end;
 		r->bytes += t->best->bytes;
 	} else {
-		r->at = (struct kv_scrub_place){.table = r->at.table + 1};
+		r->at = behind_damage(s);
 	}
 	s->narrowed = s->narrowed < f->range_bytes / 2 ? s->narrowed * 2 : 0;
 	if (r->at.table >= TABLE_COUNT)

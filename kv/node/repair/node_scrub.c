@@ -1,7 +1,9 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/engine/engine_mend.h"
 #include "kv/engine/engine_tally.h"
+#include "kv/file_check_wire.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_scrub.h"
 #include "kv/replica/scrubber.h"
@@ -21,6 +23,7 @@ struct scrub_check {
 	bool stale; /* nobody waits for its vote */
 	bool begun; /* it has files open, and only the thread frees it */
 	uint64_t budget, read; /* of a step; budget 0 ends the check */
+	struct kv_scrub_place from;
 	struct kv_scrub_vote vote;
 };
 
@@ -175,6 +178,21 @@ static void note_doubt(struct node_group *g)
 	kv__apply_push(g->node, &d->work);
 }
 
+/* If no member can read the range, the scrub goes on behind its first bad key. */
+static void end_behind_bad_key(struct scrub_check *c)
+{
+	struct engine_key key = {.table = (enum engine_table)c->from.table};
+	struct engine_group *g = engine_of(c->group);
+
+	if (buf_set(&key.bytes, slice_of(c->from.key, c->from.len)) == 0 &&
+	    !engine_damage(g).unnamed && engine_seek_bad_key(g, &key) && key.bytes.len > 0 &&
+	    key.bytes.len < KV_SCRUB_KEY_MAX) {
+		c->vote.end = (struct kv_scrub_place){key.table, .len = (uint32_t)key.bytes.len + 1};
+		memcpy(c->vote.end.key, key.bytes.data, key.bytes.len);
+	}
+	buf_release(&key.bytes);
+}
+
 static void step_done(struct work_item *w)
 {
 	struct scrub_check *c = container_of(w, struct scrub_check, work);
@@ -185,6 +203,8 @@ static void step_done(struct work_item *w)
 	n->scrub.read_bytes += c->read;
 	if (n->cfg.scrub_rate)
 		n->scrub.step_ns += c->read * NS_PER_S / n->cfg.scrub_rate;
+	if (!c->check && c->vote.kind == KV_VOTE_UNREADABLE)
+		end_behind_bad_key(c);
 	if (!c->check && !c->stale && !kv__mend_takes_vote(c->group, &c->vote))
 		kv__scrub_send(c->group, &c->vote);
 	c->stale |= !c->check;
@@ -237,7 +257,8 @@ static void tend_checks(struct kv_node *n, uint64_t now_ns)
 }
 
 /* Any CHECK ends the group's earlier ones. Learners have no vote. */
-static void queue_check(struct node_group *g, const struct kv_scrub_vote *tally, struct kv_job *job)
+static void queue_check(struct node_group *g, const struct kv_scrub_vote *tally,
+			const struct kv_scrub_place *from, struct kv_job *job)
 {
 	struct kv_node *n = g->node;
 	struct scrub_check **at = &n->scrub.checks, *c;
@@ -253,6 +274,7 @@ static void queue_check(struct node_group *g, const struct kv_scrub_vote *tally,
 	c->group = g;
 	c->check = job->check;
 	job->check = NULL;
+	c->from = *from;
 	c->vote = *tally;
 	send_beat(g, c->vote.id);
 }
@@ -375,7 +397,7 @@ static void take_command(struct node_group *g, struct kv_job *job)
 		kv_scrubber_applied(s, &c, t.mono_ns);
 	}
 	tally = kv__tally_checked(g, c.id, buf_slice(&job->out));
-	queue_check(g, &tally, job);
+	queue_check(g, &tally, &c.record.at, job);
 	kv__stale_blocks_follow(g, &c.record);
 	g->scrub.counts = c.counts;
 	dispute_checked(&g->repair.copy.dispute, job->applied, c.counts && kv__copy(g)->is.member);
@@ -443,16 +465,41 @@ static int take_requests(struct kv_node *n, struct slice body)
 	return d.err;
 }
 
+static int list_bad_blocks(struct kv_node *n, struct slice body, struct buf *out)
+{
+	struct engine_key key = {.table = TABLE_BLOCK};
+	const struct node_group *g;
+	struct dec d;
+
+	dec_init(&d, slice_of(body.p + strlen(KV_SCRUB_BAD), body.len - strlen(KV_SCRUB_BAD)));
+	g = n->groups[dec_u64_max(&d, GROUPS_MAX - 1)];
+	if (dec_end(&d) != 0)
+		return ERR_PROTO;
+	if (!g || !kv_members_have(&n->roster.groups[g->id].members, n->cfg.id))
+		return ERR_NO_GROUP;
+	enc_bool(out, engine_damage(engine_of(g)).unnamed);
+	while (engine_seek_bad_key(engine_of(g), &key) && key.table == TABLE_BLOCK) {
+		enc_bytes(out, buf_slice(&key.bytes));
+		buf_add_u8(&key.bytes, 0);
+		buf_must(&key.bytes);
+	}
+	buf_release(&key.bytes);
+	return 0;
+}
+
 void kv__scrub_request(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct buf b = BUF_INIT;
 	bool recount = slice_eq(body, slice_str(KV_SCRUB_RECOUNT));
 	bool tallies = recount || slice_eq(body, slice_str(KV_SCRUB_TALLIES));
+	bool lists = slice_has_prefix(body, slice_str(KV_SCRUB_BAD));
 	int err = ERR_NOT_READY;
 
-	if (n->has_layout)
+	if (n->has_layout && lists)
+		err = list_bad_blocks(n, body, &b);
+	else if (n->has_layout)
 		err = tallies ? kv__tally_request(n, recount, &b) : take_requests(n, body);
-	for (uint32_t i = 0; !err && !tallies && i < n->group_count; i++) {
+	for (uint32_t i = 0; !err && !tallies && !lists && i < n->group_count; i++) {
 		const struct node_group *g = n->list[i];
 
 		if (!g->scrub.scrubber || !kv_replica_serving(g->replica))

@@ -126,4 +126,23 @@ test_one_node_finds_damage_by_itself() {
 	exits 1 'damaged' px get large
 	soon exits 1 'serves what it can read.*no sound copy is left' px health --all
 }
+test_unrepaired_files_are_named() {
+	stop_all KILL
+	rm -rf "$T/data"
+	found 1 1
+	for name in first sound last; do
+		head -c 2M /dev/urandom >"$T/$name"
+		px put "d/$name" -f "$T/$name"
+	done
+	restart 1
+	flip_data 1 "$T/first" 100000
+	for offset in 100000 1900000; do flip_data 1 "$T/last" $offset; done
+	scrubbed 1 '.unreadable == {blocks_without_path: 0, partial: false,
+		files: [{path: "d/first", blocks: 1}, {path: "d/last", blocks: 2}]}'
+	exits 1 'no running node can read 2 blocks of d/last' px scrub --status
+	for name in first last; do px del "d/$name"; done
+	restart 1
+	soon exits 0 'no damage found' px scrub --wait -t 60
+	px get d/sound | cmp - "$T/sound"
+}
 run_tests

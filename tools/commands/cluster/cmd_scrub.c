@@ -9,6 +9,7 @@
 #include "tools/ask/asking.h"
 #include "tools/cli/steering.h"
 #include "tools/commands/cluster/scrub_files.h"
+#include "tools/commands/cluster/scrub_paths.h"
 #include "tools/commands/cluster/scrub_tallies.h"
 #include "tools/commands/commands.h"
 #include "tools/output/status_text.h"
@@ -19,6 +20,7 @@ static const char help[] =
 	"Reads all copies of all data from the disks, and compares them. The store repairs\n"
 	"a damaged copy from the sound ones. It also scrubs by itself, once a week.\n"
 	"Each node also checks its log and small files, and writes damaged ones anew.\n"
+	"The findings name the files with blocks that no running node can read.\n"
 	"If a scrub is running already, this command starts no other.\n\n";
 static const char epilog[] =
 	"With --wait or --status, the exit status is 1 if a copy is still damaged, or was\n"
@@ -177,6 +179,7 @@ struct sums {
 	uint32_t suspects;		    /* damaged in the last scrub, and not judged again */
 	uint32_t only_copies, outvoted;	    /* of the damaged ones */
 	struct scrub_files files;
+	bool has_damage[GROUPS_MAX];
 };
 
 static const char *time_text(uint64_t wall_ns, char out[32])
@@ -286,6 +289,7 @@ static json_t *list_findings(const struct steering *s, struct sums *sum)
 			json_array_append_new(list, note_json(n, i, false, !s->options.json, sum));
 		if (s->looks && r->running && !lacks_last(s, g))
 			list_last_findings(s, i, list, sum);
+		sum->has_damage[i] = sum->damaged > before;
 		if (s->census->roster.groups[i].members.count == 1)
 			sum->only_copies += sum->damaged - before;
 	}
@@ -352,6 +356,7 @@ static int tell(struct steering *s)
 	json_t *files = s->waits || s->looks ? scrub_files_list(s, &sum.files) : json_array();
 	json_t *tallies = s->looks ? scrub_tallies(s) : NULL;
 	bool judges = s->waits || s->looks;
+	json_t *unreadable = judges ? scrub_paths(s, sum.has_damage) : NULL;
 	struct msg m = {""};
 	int rc;
 
@@ -363,10 +368,10 @@ static int tell(struct steering *s)
 	else
 		msg_add(&m, "the scrub has begun; `paxfs scrub --status` shows how far it is");
 	rc = steering_tell(s,
-			   json_pack("{s:b, s:I, s:o, s:o, s:o, s:o*}", "running",
+			   json_pack("{s:b, s:I, s:o, s:o, s:o, s:o*, s:o*}", "running",
 				     sum.running + sum.files.running > 0, "checked_bytes",
 				     (json_int_t)sum.bytes, "groups", groups, "findings", findings,
-				     "files", files, "tallies", tallies),
+				     "files", files, "tallies", tallies, "unreadable", unreadable),
 			   "%s", m.text);
 	if (sum.unsettled)
 		return CLI_UNREACHABLE;

@@ -1,0 +1,178 @@
+/* A block's key names only its data id, so finding the paths takes a walk of the tree. */
+#include "tools/commands/cluster/scrub_paths.h"
+
+#include <stdio.h>
+#include <sys/stat.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "cell/cell_set.h"
+#include "fs/tree/fs_tree.h"
+#include "kv/file_check_wire.h"
+#include "kv/wire.h"
+#include "tools/ask/asking.h"
+#include "tools/output/progress_line.h"
+#include "tools/output/screen.h"
+
+#define PROGRESS_ENTRIES 10000u
+
+struct path_search {
+	struct steering *steering;
+	json_t *blocks;	     /* by the bytes of a data id: the number of its unreadable blocks */
+	json_t *files;	     /* the result */
+	json_int_t nameless; /* blocks without a path so far */
+	int64_t links;	     /* further names of the files found */
+	bool is_partial;
+};
+
+static json_int_t count_up(json_t *counts, const void *key, size_t len)
+{
+	json_int_t count = json_integer_value(json_object_getn(counts, key, len)) + 1;
+
+	json_object_setn_new_nocheck(counts, key, len, json_integer(count));
+	return count;
+}
+
+static void take_keys(struct path_search *x, struct slice answer, json_t *seen, uint32_t members)
+{
+	struct dec d;
+
+	dec_init(&d, answer);
+	x->is_partial |= dec_bool(&d);
+	while (!d.err && dec_rest(&d).len > 0) {
+		struct slice key = dec_bytes(&d, UINT16_MAX);
+		uint64_t data_id = cell_origin_of(key).data_id;
+
+		if (d.err || count_up(seen, key.p, key.len) != members)
+			continue;
+		(void)count_up(x->blocks, &data_id, sizeof(data_id));
+		x->nameless++;
+	}
+}
+
+/* A node that fails to answer may be able to read the blocks. */
+static void ask(struct path_search *x, uint32_t group)
+{
+	struct reach_way way = cli_way(x->steering->session);
+	struct asking a = {way.loop, way.transport, KV_SCRUB, .wait_ns = way.wait_ns};
+	char *addresses = census_addresses(x->steering->census);
+	json_t *seen = json_object();
+	struct buf body = BUF_INIT;
+	uint32_t members = 0;
+
+	buf_add_slice(&body, slice_str(KV_SCRUB_BAD));
+	enc_u64(&body, group);
+	buf_must(&body);
+	a.body = buf_slice(&body);
+	asking_add(&a, addresses);
+	(void)asking_run(&a); /* each item has its error */
+	for (uint32_t i = 0; i < a.count; i++)
+		members += a.items[i].err != ERR_NO_GROUP;
+	for (uint32_t i = 0; i < a.count; i++) {
+		if (!a.items[i].err)
+			take_keys(x, buf_slice(&a.items[i].reply), seen, members);
+		else if (a.items[i].err != ERR_NO_GROUP)
+			x->is_partial = true;
+	}
+	asking_release(&a);
+	json_decref(seen);
+	buf_release(&body);
+	mem_free(addresses);
+}
+
+static unsigned wants_names(void *ctx, const struct fs_tree_entry *e)
+{
+	(void)ctx;
+	(void)e;
+	return FS_TREE_BELOW;
+}
+
+static void visit(struct path_search *x, const struct fs_tree_entry *e, struct progress_line *line)
+{
+	json_int_t blocks = json_integer_value(
+		json_object_getn(x->blocks, (const char *)&e->attr.data_id, sizeof(uint64_t)));
+	json_t *file;
+
+	x->is_partial |= e->flaw != FS_TREE_SOUND;
+	if (e->flaw || !S_ISREG(e->attr.mode) || blocks == 0)
+		return;
+	x->nameless -= e->link ? 0 : blocks;
+	x->links += e->link ? -1 : (int64_t)e->attr.nlink - 1;
+	file = json_pack("{s:I}", "blocks", blocks);
+	json_put_text(file, "path", e->path);
+	json_array_append_new(x->files, file);
+	if (x->steering->options.json)
+		return;
+	progress_line_clear(line);
+	printf("no running node can read %lld block%s of ", blocks, blocks == 1 ? "" : "s");
+	screen_write_name(slice_str(e->path));
+	putchar('\n');
+}
+
+static int walk(struct path_search *x, struct fs *fs, struct msg *m)
+{
+	struct fs_tree_walk *w = fs_tree_walk_new(fs, FS_ROOT_INO, wants_names, NULL);
+	struct env *env = loop_env(x->steering->session->loop);
+	struct progress_line line = {0};
+	unsigned long long entries = 0;
+	const struct fs_tree_entry *e;
+	struct msg text;
+	int err = 0;
+
+	fs_tree_walk_tolerate(w);
+	while ((x->nameless > 0 || x->links > 0) && (err = fs_tree_next(w, &e, m)) == 0 && e) {
+		visit(x, e, &line);
+		if (++entries % PROGRESS_ENTRIES != 0 || x->steering->options.json)
+			continue;
+		msg_set(&text, 0, "looking for the damaged files: %llu names read", entries);
+		progress_line_show(&line, &text, env_mono_ns(env));
+	}
+	progress_line_clear(&line);
+	fs_tree_walk_free(w);
+	return err;
+}
+
+/* The session closes client and file system. */
+static int search(struct path_search *x, struct msg *m)
+{
+	struct cli_session *s = x->steering->session;
+	struct kv_client_config cfg = cli_client_config(s);
+	int err = kv_client_open(&cfg, &s->client, m);
+
+	if (err)
+		return err;
+	fs_backend_kv(&s->backend, s->client, loop_env(s->loop), loop_fibers(s->loop));
+	err = fs_open(&s->backend, &(struct fs_options){.observer = true}, &s->fs, m);
+	return err ? err : walk(x, s->fs, m);
+}
+
+static json_t *report(struct path_search *x)
+{
+	bool prints = !x->steering->options.json;
+	struct msg m = {""};
+	int err = search(x, &m);
+
+	if (prints && err)
+		printf("cannot name all damaged files: %s\n", m.text[0] ? m.text : err_text(err));
+	else if (prints && x->nameless > 0)
+		printf("unreadable blocks of snapshots, or of deleted or moved files: %lld\n",
+		       x->nameless);
+	if (prints && x->is_partial)
+		printf("other files may be damaged, too\n");
+	return json_pack("{s:O, s:I, s:b}", "files", x->files, "blocks_without_path",
+			 x->nameless > 0 ? x->nameless : 0, "partial", err || x->is_partial);
+}
+
+json_t *scrub_paths(struct steering *s, const bool damaged[GROUPS_MAX])
+{
+	struct path_search x = {s, .blocks = json_object(), .files = json_array()};
+	json_t *result;
+
+	for (uint32_t i = 0; i < GROUPS_MAX; i++)
+		if (damaged[i])
+			ask(&x, i);
+	result = x.nameless > 0 ? report(&x) : NULL;
+	json_decref(x.blocks);
+	json_decref(x.files);
+	return result;
+}

@@ -50,6 +50,7 @@ static const struct cli_command commands[] = {
 	{"nodes", cmd_nodes, "list, drain, replace or forget servers"},
 	{"leave", cmd_leave, "drain the node of this machine, and remove its service"},
 	{"readdress", cmd_readdress, "give the node of this machine another address"},
+	{"relocate", cmd_relocate, "move the block files of a node to another disk"},
 	{"groups", cmd_groups, "list, add or drain groups; choose a leader or members"},
 	{"shards", cmd_shards, "list, split, merge or move shards"},
 	{"balance", cmd_balance, "show what will move and why; set the number of copies"},

@@ -192,9 +192,8 @@ bool block_dir_is_gone(const struct block_dir *b, const struct datadir *data)
 	return !is_same(&linked, &opened);
 }
 
-/* The step also sets the link: a service starts without --blocks, and would take the files for lost. */
-static int advise_move(const char *from, const char *link, const struct datadir *data,
-		       const struct block_dir *b, struct msg *m)
+static int advise_move(const char *from, const struct datadir *data, const struct block_dir *b,
+		       struct msg *m)
 {
 	char *parent = parent_of(b->path);
 	int err = ERR_IDENTITY;
@@ -211,8 +210,8 @@ static int advise_move(const char *from, const char *link, const struct datadir 
 	else
 		(void)msg_set(m, 0,
 			      "the node has its block files elsewhere: correct --blocks, or run "
-			      "`mv -T %s %s && ln -sfT %s %s`",
-			      from, b->path, b->path, link);
+			      "`paxfs relocate --data %s --blocks %s`",
+			      data->path, parent);
 	mem_free(parent);
 	return err;
 }
@@ -229,7 +228,7 @@ static int check_single(const struct datadir *data, const struct block_dir *b, s
 	     is_same(&linked, &chosen)))
 		return 0;
 	link = datadir_path(data, BLOCK_DIR_LINK);
-	err = advise_move(realpath(link, real) ? real : link, link, data, b, m);
+	err = advise_move(realpath(link, real) ? real : link, data, b, m);
 	mem_free(link);
 	return err;
 }
@@ -417,6 +416,25 @@ int block_dir_open(const struct datadir *data, const char *parent, struct block_
 			 other);
 	mem_free(other);
 	mem_free(old);
+	return err;
+}
+
+int block_dir_choose(const struct datadir *data, const char *parent, struct block_dir *out,
+		     struct msg *m)
+{
+	char *other;
+	int err;
+
+	*out = (struct block_dir){.fd = -1};
+	err = choose_path(data, parent, out, m);
+	if (err)
+		return err;
+	if (faccessat(AT_FDCWD, parent, W_OK, AT_EACCESS) != 0)
+		return cannot_create(out, m);
+	other = find_other(out->path, 0);
+	err = other ? msg_set(m, ERR_IDENTITY, "%s has the block files of another node", other)
+		    : check_cells(out, parent, m);
+	mem_free(other);
 	return err;
 }
 

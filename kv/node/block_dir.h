@@ -21,6 +21,9 @@ char *block_dir_of_link(int dir_fd, const char *name);
  * cells. ERR_IDENTITY, ERR_INVAL, ERR_LOCKED, or the error of a system call. */
 int block_dir_open(const struct datadir *data, const char *parent, struct block_dir *out,
 		   struct msg *m);
+/* Only names that directory in @parent, and checks that the disk suits. Close @out in any case. */
+int block_dir_choose(const struct datadir *data, const char *parent, struct block_dir *out,
+		     struct msg *m);
 /* A copy of @data has started on the files in @blocks since. Both need only `path` and `fd`. */
 bool block_dir_is_newer(const struct datadir *blocks, const struct datadir *data);
 /* The link no longer leads to the open directory; errno says why.

@@ -139,7 +139,8 @@ int node_service_lock(void)
 		return cli_error(CLI_FAILED, LOCK ": %s", strerror(errno));
 	if (flock(lock, LOCK_EX | LOCK_NB) != 0)
 		return cli_error(CLI_FAILED,
-				 "another setup, join, leave or readdress runs on this machine");
+				 "another setup, join, leave, readdress or relocate runs on "
+				 "this machine");
 	return CLI_OK;
 }
 

@@ -9,6 +9,7 @@ int cmd_setup(int argc, char **argv); /* and `join` */
 int cmd_init(int argc, char **argv);  /* and `create` */
 int cmd_leave(int argc, char **argv);
 int cmd_readdress(int argc, char **argv);
+int cmd_relocate(int argc, char **argv);
 int cmd_access(int argc, char **argv);
 int cmd_local(int argc, char **argv);
 int cmd_mount(int argc, char **argv);

@@ -193,11 +193,12 @@ test_block_files_move() {
 		hard_disk "$T/hdd$n" 200
 		node_kill 1
 		refuses 1 'has its block files elsewhere' --blocks "$T/hdd$n"
-		follow mv
+		follow paxfs "s,^paxfs,$PAXFS,"
 		start 1 # as a service does
 		put_many "new$n" 8
+		is_sound
+		rm -r "$(find "$T/data/n1" "$T/hdd1" -maxdepth 1 -name '*.moved')"
 	done
-	is_sound
 	node_kill 1
 	mount --mkdir -t tmpfs paxfs-test "$T/hdd3"
 	refuses 1 'needs a writable ext4 or XFS' --blocks "$T/hdd3"
@@ -390,6 +391,32 @@ test_a_repair_uses_the_ssd_last() {
 	blobs_below 3 1
 	exits 0 'no damage found' px scrub --wait -t 60
 }
+test_a_relocation_resumes() {
+	local relocate=(px relocate --data "$T/data/n1" --blocks "$T/hdd2")
+	store_on 1 8000 300
+	put_many old 88
+	hard_disk "$T/hdd2" 200
+	exits 2 'give --data and --blocks' px relocate
+	exits 1 'stop the node first' "${relocate[@]}"
+	node_kill 1 TERM
+	fallocate -l "$(($(free_mib "$T/hdd2") - 70))M" "$T/hdd2/ballast" # one file fits
+	exits 1 'No space left.*keeps its old files' "${relocate[@]}"
+	rm "$T/hdd2/ballast"
+	"${relocate[@]}" -o json >"$T/json"
+	jq -e '.copied_bytes < 64 * 1048576' "$T/json"
+	diff -r "$(jq -r .old_files "$T/json")" "$T"/hdd2/paxfs-*
+	"${relocate[@]}" -o json | jq -en 'input.copied_bytes == 0'
+	mv "$T"/hdd1/paxfs-*.moved "$(echo "$T"/hdd1/paxfs-* | sed 's/moved$/part/')"
+	start 1
+	empty
+	put_many new 8 # the files in .part are out of date now
+	node_kill 1 TERM
+	px relocate --data "$T/data/n1" --blocks "$T/hdd1"
+	diff "$T"/hdd?/paxfs-*/0
+	umount "$T/hdd2"
+	start 1
+	is_sound
+}
 
 # ---- services, with a systemctl that only runs the unit's command ----
 
@@ -439,6 +466,13 @@ test_setup_and_leave() {
 	machine "cp -a /srv/data/blocks.starts /srv/first.starts; systemctl -q stop paxfs-node@7400.service; $setup"
 	machine "paxfs put -e $(at 0) file <$T/pool"
 	[ "$(used_mib "$T/hdd1")" -ge $POOL_MIB ]
+	machine 'systemctl -q stop paxfs-node@7400.service; mkdir /srv/hdd/new'
+	exits 1 'chown [0-9]* /srv/hdd/new' machine 'paxfs relocate -d /srv/data --blocks /srv/hdd/new'
+	for disk in /srv/hdd/new /srv/hdd; do
+		machine "chown paxfs $disk; paxfs relocate -d /srv/data --blocks $disk"
+		[ "$(machine 'grep -ho "/srv/hdd.*" /etc/systemd/system/*.d/*' | xargs)" = "$disk $disk $disk" ]
+	done
+	machine "rm -r /srv/hdd/{new,*.moved}; $setup; paxfs get -e $(at 0) file | cmp - $T/pool"
 	exits 0 'kept /srv/hdd' machine 'paxfs leave --force; touch /srv/data/paxfs-left'
 	exits 1 'chown [0-9]* /srv/bin/. *$' machine 'paxfs node --data /srv/data --listen 127.0.0.1 --blocks /srv/bin'
 	machine 'cp -a /srv/data /srv/copy; cp -a /srv/first.starts /srv/copy/blocks.starts'

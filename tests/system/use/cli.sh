@@ -226,7 +226,7 @@ test_exit_codes() {
 }
 test_every_command_has_help() {
 	for c in local node init mount health bundle status nodes groups shards balance upgrade get put del ls mget mput cas swap \
-		where watch backup restore fsck scrub bench txn snapshot mirror volume; do
+		where watch backup restore fsck scrub bench txn snapshot mirror volume relocate; do
 		"$PAXFS" $c --help | grep -q "^usage: paxfs $c"
 	done
 	"$PAXFS" --help | grep -q COMMAND

@@ -149,9 +149,7 @@ test_hard_disks() {
 	done
 	type_page deploy/hard-disks 'Set it up'
 	on n1 'paxfs balance --wait; paxfs put bash </usr/bin/bash'
-	type_page deploy/hard-disks 'Move the block files' '[12]'
-	on n1 "$(grep -o 'mv -T [^`]*' "$T/said")"
-	type_page deploy/hard-disks 'Move the block files' '[34]'
+	type_page deploy/hard-disks 'Move the block files'
 	on n1 'ls /hdd2/paxfs-*/*; paxfs get bash | cmp - /usr/bin/bash'
 }
 

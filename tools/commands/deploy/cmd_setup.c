@@ -159,7 +159,6 @@ static int check_label(const struct setup *s)
 static int choose_directory(const struct setup *s, const char *option, const char *path,
 			    char out[PATH_MAX])
 {
-	static const char *const hidden[] = {"/home", "/root", "/run", "/tmp", "/var/tmp", "/dev"};
 	bool made;
 
 	if (path[0] == '/' && data_disks_mount(path) != CLI_OK)
@@ -170,12 +169,8 @@ static int choose_directory(const struct setup *s, const char *option, const cha
 		return cli_error(CLI_FAILED, "%s: %s", path, strerror(errno));
 	if (made) /* only to learn its full path: checks follow */
 		(void)rmdir(out);
-	if (strpbrk(out, " \t\r\n\"'\\$%"))
-		return cli_usage(s->command, "%s must have no blank, quote, \\, $ or %%", option);
-	for (size_t i = 0; i < sizeof(hidden) / sizeof(hidden[0]); i++)
-		if (node_data_is_within(out, hidden[i]))
-			return cli_usage(s->command, "the service cannot keep data in %s",
-					 hidden[i]);
+	if (node_data_check_path(s->command, option, out) != CLI_OK)
+		return CLI_USAGE;
 	return strcmp(path, out) == 0 ? CLI_OK : data_disks_mount(out);
 }
 

@@ -87,6 +87,18 @@ bool node_data_is_within(const char *path, const char *dir)
 	return strncmp(path, dir, strlen(dir)) == 0 && strchr("/", path[strlen(dir)]);
 }
 
+int node_data_check_path(const char *command, const char *option, const char *path)
+{
+	static const char *const hidden[] = {"/home", "/root", "/run", "/tmp", "/var/tmp", "/dev"};
+
+	if (strpbrk(path, " \t\r\n\"'\\$%"))
+		return cli_usage(command, "%s must have no blank, quote, \\, $ or %%", option);
+	for (size_t i = 0; i < sizeof(hidden) / sizeof(hidden[0]); i++)
+		if (node_data_is_within(path, hidden[i]))
+			return cli_usage(command, "the service cannot keep data in %s", hidden[i]);
+	return CLI_OK;
+}
+
 bool node_data_is_blank(const char *dir)
 {
 	DIR *list = opendir(dir);

@@ -25,6 +25,8 @@ void node_data_release(struct node_data *d);		       /* takes a zeroed one */
 void node_data_extend_pin(const char *known, const char *more);
 
 bool node_data_is_within(const char *path, const char *dir); /* or is @dir; both are real paths */
+/* CLI_USAGE, which it has told: a service cannot use this real path. */
+int node_data_check_path(const char *command, const char *option, const char *path);
 bool node_data_is_blank(const char *dir);
 /* Removes all that @uid owns below @dir_fd, except on other disks and in lost+found. */
 void node_data_delete(int dir_fd, uid_t uid);

@@ -135,8 +135,8 @@ static int create(const struct datadir *data, const struct block_dir *b, uint64_
 		err = msg_set(
 			m, ERR_IDENTITY,
 			"%s has the block files of another node than that in %s: mount the "
-			"--data disk, give each node its own --blocks, or remove these files if "
-			"their node is gone",
+			"--data disk, give each node its own --blocks, or move these files into a "
+			"subdirectory if their node is gone",
 			other, data->path);
 	else if (mkdir(b->path, 0700) != 0 && errno != EEXIST)
 		err = cannot_create(b, m);
@@ -411,8 +411,8 @@ int block_dir_open(const struct datadir *data, const char *parent, struct block_
 		err = adopt(data, out, m);
 	}
 	if (other)
-		log_warn("%s has the block files of an earlier node: remove it once `paxfs health` "
-			 "is OK, or if the new copies need its space",
+		log_warn("%s has the block files of an earlier node: keep it until `paxfs scrub "
+			 "--wait` finds the other nodes' copies sound",
 			 other);
 	mem_free(other);
 	mem_free(old);

@@ -125,7 +125,9 @@ static int get_admission(struct datadir *d, const char *join)
 
 	if (exists(d, DATADIR_REPLACED))
 		rc = cli_error(CLI_FAILED,
-			       "%s/" DATADIR_REPLACED " holds an earlier node: remove it", d->path);
+			       "%s/" DATADIR_REPLACED " holds an earlier node: remove it once "
+			       "`paxfs scrub --wait` finds the other nodes' copies sound",
+			       d->path);
 	else if (!peers[0])
 		rc = cli_error(CLI_FAILED, "%s knows no other node: give --join", d->path);
 	else
@@ -168,7 +170,7 @@ static int move_aside(const struct datadir *d)
 			       strerror(errno));
 	else
 		log_warn("joining as a new node; remove %s/" DATADIR_REPLACED
-			 " once `paxfs health` is OK, or if the new copies need its space; "
+			 " once `paxfs scrub --wait` finds the other nodes' copies sound; "
 			 "drop --id and --bootstrap before you go back to 0.5.0",
 			 d->path);
 	free(list);

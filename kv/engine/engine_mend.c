@@ -166,15 +166,19 @@ int engine_mend_unspill(struct engine_group *g, struct engine_key *key, uint32_t
 
 	key->table = TABLE_BLOCK;
 	for (unsigned i = 0; i < SPILL_BLOCKS; i++) {
+		uint64_t cells = atomic_load(&g->cells.count);
+
 		err = find_spilled(g, key, &left);
 		if (!err)
 			err = engine_get(g, TABLE_BLOCK, buf_slice(&key->bytes), &value);
 		if (err)
 			break;
 		replace(g, pos_of(key), buf_slice(&value));
+		if (atomic_load(&g->cells.count) == cells) { /* it has become a blob again */
+			err = ERR_NOSPACE;
+			break;
+		}
 		++*moved;
-		buf_add_u8(&key->bytes, 0); /* the block may have become a blob again */
-		buf_must(&key->bytes);
 	}
 	buf_release(&value);
 	if (err == ERR_NOT_FOUND)

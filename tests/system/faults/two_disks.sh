@@ -379,6 +379,21 @@ test_spilled_blocks_move_back() {
 	start 3
 	is_sound
 }
+test_a_refused_block_has_not_moved() {
+	store_on 1 8000 200
+	bad_disk 1 "fail=ENOSPC write $T/hdd1/paxfs-*/[0-9]* from=1"
+	head -c 256K "$T/pool" | px put file
+	flushed
+	node_kill 1 TERM
+	: >"$T/data/n1.log"
+	start 1
+	soon says 1 'the --blocks disk is full'
+	bad_disk 1
+	soon says 1 'moved 8 blocks'
+	flushed
+	[ "$(grep -c 'moved [0-9]* blocks' "$T/data/n1.log")" = 1 ]
+	perl "$(dirname "$0")/../lib/find_data.pl" flip "$T/pool" 10000 "$T"/hdd1/paxfs-*/0
+}
 test_a_repair_uses_the_ssd_last() {
 	store_on 3 8000 170
 	put_many old 88

@@ -417,6 +417,7 @@ test_a_relocation_resumes() {
 	fallocate -l "$(($(free_mib "$T/hdd2") - 70))M" "$T/hdd2/ballast" # one file fits
 	exits 1 'No space left.*keeps its old files' "${relocate[@]}"
 	rm "$T/hdd2/ballast"
+	for f in "$T"/hdd2/*.part; do mv "$f" "${f%.part}"; done # as after a kill before the exchange
 	"${relocate[@]}" -o json >"$T/json"
 	jq -e '.copied_bytes < 64 * 1048576' "$T/json"
 	diff -r "$(jq -r .old_files "$T/json")" "$T"/hdd2/paxfs-*

@@ -120,8 +120,7 @@ static int copy_directory(const char *source, const char *target, uint64_t *byte
 
 static int switch_link(const struct datadir *data, const char *target, struct msg *m)
 {
-	if (symlinkat(target, data->fd, ASIDE) != 0 ||
-	    renameat2(data->fd, ASIDE, data->fd, BLOCK_DIR_LINK, RENAME_EXCHANGE) != 0 ||
+	if (renameat2(data->fd, ASIDE, data->fd, BLOCK_DIR_LINK, RENAME_EXCHANGE) != 0 ||
 	    fsync(data->fd) != 0)
 		return cannot("link to", target, m);
 	return 0;
@@ -138,6 +137,21 @@ static char *set_aside(const struct datadir *data, const char *source)
 	if (rename(source, moved) != 0)
 		moved[strlen(source)] = '\0';
 	return moved;
+}
+
+/* The new link shows that @target is a copy, which the node has not used since. */
+static void reopen_copy(const struct datadir *data, const char *target)
+{
+	char *linked = block_dir_of_link(data->fd, ASIDE);
+	char *part = mem_must_printf("%s" PART, target);
+	struct stat own, copy;
+
+	if (linked && strcmp(linked, target) == 0 && stat(target, &copy) == 0 &&
+	    fstatat(data->fd, BLOCK_DIR_LINK, &own, 0) == 0 &&
+	    (own.st_dev != copy.st_dev || own.st_ino != copy.st_ino))
+		(void)rename(target, part); /* else check_way() refuses */
+	mem_free(part);
+	mem_free(linked);
 }
 
 static int check_way(const struct datadir *data, const char *target, struct msg *m)
@@ -172,7 +186,10 @@ static int move_to(const struct datadir *data, const char *target, struct block_
 	mem_free(link);
 	if (err || strcmp(source, target) == 0)
 		return err;
+	reopen_copy(data, target);
 	err = check_way(data, target, m);
+	if (!err && (symlinkat(target, data->fd, ASIDE) != 0 || fsync(data->fd) != 0))
+		err = cannot("link to", target, m);
 	if (!err)
 		err = copy_directory(source, target, &out->bytes, m);
 	if (!err)

@@ -59,7 +59,7 @@ int engine_mend_take(struct engine_group *g, const struct engine_key *key, uint6
 
 /* Looks at some blocks from @key on, which is zeroed at first, and advances it. Writes whole ones
  * that lie in blobs anew, so that they get late cells, and adds their number to *@moved.
- * ERR_BUSY: call again. 0: no block is left. Otherwise an error of engine_get. */
+ * ERR_BUSY: call again. 0: no block is left. ERR_NOSPACE: one got no cell. Errors of engine_get. */
 int engine_mend_unspill(struct engine_group *g, struct engine_key *key, uint32_t *moved);
 
 #endif

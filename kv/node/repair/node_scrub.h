@@ -50,7 +50,7 @@ void kv__scrub_vote(struct kv_node *n, uint32_t from, struct slice body);
 void kv__scrub_request(struct kv_node *n, const struct kv_caller *c, struct slice body);
 void kv__scrub_free(struct kv_node *n); /* after the threads have ended */
 
-/* ---- stale_blocks.c ---- */
+/* ---- node_stale_blocks.c ---- */
 void kv__stale_blocks_load(struct kv_node *n);
 void kv__stale_blocks_tend(struct kv_node *n);
 void kv__stale_blocks_follow(struct node_group *g, const struct kv_scrub *r); /* of each CHECK */

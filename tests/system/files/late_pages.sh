@@ -182,7 +182,7 @@ test_no_store_undoes_a_later_write() { # though no background slot is free for a
 	player_start
 	hear ok open a "$H/f"
 	hear ok poke a map
-	printf new | dd of="$H/f" conv=notrunc status=none
+	perl -MFcntl -e 'sysopen F, shift, O_WRONLY and syswrite F, "new" or die $!' "$H/f" # a close before it would write back
 	hear ok fsync a
 	player_end
 	[ "$(<"$S/f")" = new ]

@@ -6,6 +6,7 @@
 
 #define LOOK_NS	     (1 * NS_PER_S)
 #define DROP_NS	     (20 * NS_PER_S)
+#define DROP_TRIES   3u
 #define NAME_SYMBOLS "._-:@+"
 
 bool kv__snap_name_is_valid(const char *name)
@@ -207,29 +208,37 @@ static int mark_unless_needed(struct snap_edit *e, void *ctx)
 	return err;
 }
 
+/* The keeper may take a removal back, and a rescue may lose it. Only another try tells which. */
+static int remove_and_wait(struct removal *r, const char *name)
+{
+	for (unsigned i = 0; i < DROP_TRIES; i++) {
+		int err = kv__snap_edit(r->c, name, kv__deadline(r->c), mark_unless_needed, r);
+
+		if (err)
+			return err;
+		err = await(r->c, &r->snap, DROP_NS, NULL);
+		if (err)
+			return err == ERR_NOT_FOUND ? 0 : err;
+	}
+	return ERR_PERM;
+}
+
 static int drop(struct kv_client *c, const char *name, bool forced, struct msg *m)
 {
 	struct removal r = {.c = c, .forced = forced};
-	int err = kv__snap_name_is_valid(name)
-			  ? kv__snap_edit(c, name, kv__deadline(c), mark_unless_needed, &r)
-			  : ERR_NOT_FOUND;
+	int err = kv__snap_name_is_valid(name) ? remove_and_wait(&r, name) : ERR_NOT_FOUND;
 
 	if (err == ERR_PERM && r.is_last_copy)
 		return msg_set(m, err,
 			       "the mirror needs snapshot \"%s\": it is the last whole step, and may be "
 			       "the only copy of your files",
 			       name);
-	if (err)
-		return kv__snap_explain(m, err, name);
-	err = await(c, &r.snap, DROP_NS, NULL);
-	if (!err) /* the keeper has taken the removal back */
-		err = ERR_PERM;
 	if (err == ERR_WOULD_BLOCK)
 		return msg_set(m, ERR_TIMEOUT,
 			       "a group does not answer (see `paxfs health`); the store finishes "
 			       "removing \"%s\" when it does",
 			       name);
-	return kv__snap_explain(m, err == ERR_NOT_FOUND ? 0 : err, name);
+	return kv__snap_explain(m, err, name);
 }
 
 int kv_snap_drop(struct kv_client *c, const char *name, struct msg *m)

@@ -248,6 +248,29 @@ STORY(a_base_stays_until_the_next_or_by_force)
 	check_catalog("");
 }
 
+static void lose_the_removal(void *arg)
+{
+	struct kv_snap *ready = arg, dropping = *ready;
+
+	dropping.state = KV_SNAP_DROPPING;
+	(void)fiber_sleep(NS_PER_S);
+	CHECK_OK(kv__snap_move(k.client, &dropping, ready));
+	(void)fiber_sleep(NS_PER_S);
+	groups[2].down = false;
+}
+
+STORY(a_removal_that_a_rescue_loses_blames_no_mirror)
+{
+	static struct kv_snap s;
+
+	CHECK_OK(create("plain"));
+	CHECK_OK(kv_snap_find(k.client, "plain", &s, &m));
+	groups[2].down = true;
+	CHECK_OK(fiber_start(k.fibers, lose_the_removal, &s));
+	CHECK_OK(kv_snap_drop(k.client, "plain", &m));
+	check_catalog("");
+}
+
 STORY(a_new_credential_takes_the_base_over)
 {
 	struct kv_snap first = take_base(), second, manual;
@@ -463,6 +486,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_rescue_neither_opens_a_standby_nor_undoes_a_promotion),
 	CHECK_TEST(the_last_step_waits_for_the_former_source),
 	CHECK_TEST(a_base_stays_until_the_next_or_by_force),
+	CHECK_TEST(a_removal_that_a_rescue_loses_blames_no_mirror),
 	CHECK_TEST(a_new_credential_takes_the_base_over),
 	CHECK_TEST(a_base_outwaits_a_silent_holder_and_bars_nobody),
 	CHECK_TEST(changes_settle_only_when_claims_have_ended),

@@ -8,7 +8,7 @@
 
 #include "base/msg.h"
 
-#define KV_LEVEL 6u /* the highest that this program speaks */
+#define KV_LEVEL 7u /* the highest that this program speaks */
 
 /* Whose level decides. An upgrade raises them in this order. */
 enum kv_level_source {
@@ -48,7 +48,8 @@ enum kv_level_source {
 	X(HISTORIES, 6, EPOCH, "detection of forked histories", true)                              \
 	X(MIRROR_ROLE, 6, MARK, "the role mirror", false)                                          \
 	X(SITES, 6, EPOCH, "a mirror", false)                                                      \
-	X(PUSHES, 6, MARK, "faster large writes", false)
+	X(PUSHES, 6, MARK, "faster large writes", false)                                           \
+	X(REVERTS, 7, EPOCH, "promotion of a full standby", true)
 
 #define X(name, level, source, text, advertised) KV_FEATURE_##name,
 enum kv_feature { KV_FEATURES(X) KV_FEATURE_COUNT };

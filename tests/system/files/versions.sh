@@ -690,7 +690,7 @@ test_level_4_programs_use_the_newest() {
 	"$LEVEL4" fsck
 }
 
-# ---- from level 5 to level 6 ----
+# ---- from level 5 to the newest ----
 
 no_node_doubts_its_data() {
 	if grep -E 'AMNESIA|in its tally|tallies .* differ|replica is damaged' "$T"/data/n?.log; then return 1; fi
@@ -712,8 +712,8 @@ test_level_5_rolls_forth_and_back() {
 	all_agree
 	roll "$PAXFS" 2 3
 	exits 0 'level 5 is in force' "$LEVEL5" upgrade --finish
-	holds status '.upgrade | test("level 5 of 6.*forked histories")'
-	exits 0 'Level +6 +enables' px upgrade
+	holds status '.upgrade | test("level 5 of .*forked histories")'
+	exits 0 "Level +$NEWEST_LEVEL +enables" px upgrade
 	if grep Check "$T/said"; then die "only stores below level 5 need that check"; fi
 	px groups add
 	px scrub --wait
@@ -725,32 +725,33 @@ test_level_5_rolls_forth_and_back() {
 	"$LEVEL5" scrub --wait
 	no_node_doubts_its_data
 }
-test_level_6_arrives_under_load() {
+arrives_under_load() { # arrives_under_load RELEASE: which all nodes run
 	endpoints
 	roll "$PAXFS" 1 2
 	kill_node 3
-	exits 0 'level 6 is in force' px upgrade --finish --without 3 -t 60
-	"$LEVEL5" local up --data "$T/data"
+	exits 0 "level $NEWEST_LEVEL is in force" px upgrade --finish --without 3 -t 60
+	"$1" local up --data "$T/data"
 	until_true 30 grep -q 'node 3 has missed the upgrade' "$T/data/n1.log"
 	exits 1 'restart node 3 with a newer paxfs' px status
 	roll "$PAXFS" 3
-	until_true 30 grep -q 'marked for level 6' "$T/data/n3.log"
+	until_true 30 grep -q "marked for level $NEWEST_LEVEL" "$T/data/n3.log"
 	kill_node 3
-	exits 1 'needs a newer paxfs, of level 6' timeout 20 "$LEVEL5" node --listen "${EP##*,}" --data "$T/data/n3"
+	exits 1 "needs a newer paxfs, of level $NEWEST_LEVEL" timeout 20 "$1" node --listen "${EP##*,}" --data "$T/data/n3"
 	restart_nodes
 	soon all_serving
 	lead_all 3
 	px scrub --wait
 	no_node_doubts_its_data
 }
-test_level_5_programs_use_level_6() {
+test_the_newest_level_cuts_off_a_node_of_level_5() { arrives_under_load "$LEVEL5"; }
+test_level_5_programs_use_the_newest() {
 	endpoints
 	[ "/proc/$(server_of "$(mount_pid)")/exe" -ef "$LEVEL5" ]
 	for command in status nodes groups shards access upgrade locks clients slow 'scrub --wait' 'snapshot create late'; do
 		# shellcheck disable=SC2086 # it has words
 		until_true 30 "$LEVEL5" $command
 	done
-	PAXFS=$LEVEL5 holds upgrade '.level == 6'
+	PAXFS=$LEVEL5 holds upgrade ".level == $NEWEST_LEVEL"
 	PAXFS=$LEVEL5 soon holds health '.status != "critical"'
 	all_agree
 }
@@ -771,16 +772,17 @@ test_a_mount_of_level_5_is_taken_over_under_load() {
 	same_and_clean
 	"$LEVEL5" fsck
 }
-test_a_command_of_level_5_rescues_level_6() {
+rescues_the_newest() { # rescues_the_newest RELEASE
 	endpoints
 	kill_node 2
 	kill_node 3
-	"$LEVEL5" rescue --dead 2,3 --yes
-	holds upgrade '.level == 6'
+	"$1" rescue --dead 2,3 --yes
+	holds upgrade ".level == $NEWEST_LEVEL"
 	no_node_doubts_its_data
 }
+test_a_command_of_level_5_rescues_the_newest() { rescues_the_newest "$LEVEL5"; }
 
-# ---- from the release of level 6 ----
+# ---- from level 6 to the newest ----
 
 test_level_6_rolls_forth_and_back() {
 	afresh
@@ -791,13 +793,15 @@ test_level_6_rolls_forth_and_back() {
 	users_start "$MNT" "$MNT2"
 	roll "$PAXFS" 1
 	holds health 'any(.findings[]; .trouble == "versions")'
+	exits 1 'node 2 runs an older paxfs' px upgrade --finish
 	for leader in 1 2; do
 		lead_all $leader
 		all_agree
 		px scrub --wait
 	done
 	roll "$PAXFS" 2 3
-	exits 0 'level 6 is in force' px upgrade
+	exits 0 'level 6 is in force' "$LEVEL6" upgrade --finish
+	holds status '.upgrade | test("level 6 of .*full standby")'
 	px groups add
 	px scrub --wait
 	kill_node 1 # the release must also read what a crash has left
@@ -808,10 +812,9 @@ test_level_6_rolls_forth_and_back() {
 	"$LEVEL6" scrub --wait
 	no_node_doubts_its_data
 }
+test_the_newest_level_cuts_off_a_node_of_level_6() { arrives_under_load "$LEVEL6"; }
 test_level_6_programs_use_the_newest() {
 	endpoints
-	roll "$PAXFS" 1 2 3
-	exits 0 "level $NEWEST_LEVEL is in force" px upgrade --finish -t 60
 	[ "/proc/$(server_of "$(mount_pid)")/exe" -ef "$LEVEL6" ]
 	for command in status nodes groups shards access upgrade locks clients slow mirror 'scrub --wait' \
 		'snapshot create late' "backup $T/level6.tar"; do
@@ -829,4 +832,5 @@ test_a_mount_of_level_6_is_taken_over_and_back_under_load() {
 	same_and_clean
 	"$LEVEL6" fsck
 }
+test_a_command_of_level_6_rescues_the_newest() { rescues_the_newest "$LEVEL6"; }
 run_tests

@@ -19,7 +19,7 @@ MNT2=$T/mnt2
 passed=0
 failed=0
 RELEASES_DIR=${RELEASES_DIR:-${PROG%/tests/*}/releases}
-export NEWEST_LEVEL=6
+export NEWEST_LEVEL=7
 
 note() { echo "    $*" >&3; }
 skip() { echo "$*" >"$T/skip.reason"; } # the test goes on, and counts as skipped unless it fails

@@ -60,6 +60,9 @@ test_the_sites_are_upgraded_in_turn() {
 	site_up b
 	scatter old 3
 	at b mirror follow --once -o json | jq -e '.written > 0 and (.compared | not)'
+	at b upgrade --finish -t 60
+	scatter newer 3
+	PAXFS=$LEVEL6 at b mirror follow --once -o json | jq -e '.written > 0 and (.compared | not)'
 	standby_equals_source
 	PAXFS=$LEVEL6 at a mirror demote --force
 	at b mirror promote

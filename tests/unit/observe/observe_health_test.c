@@ -99,9 +99,9 @@ static void levels(void)
 	census = &c;
 	c.survey.of[1] = c.survey.of[2] = &today;
 	c.survey.of[3] = &older;
-	expect("", HEALTH_OK, "unfinished (level 2 of 6): `paxfs upgrade --finish` enables large");
+	expect("", HEALTH_OK, "unfinished (level 2 of 7): `paxfs upgrade --finish` enables large");
 	today.mark = x.level = older.level = KV_LEVEL_LARGE;
-	expect("", HEALTH_OK, "(level 3 of 6): `paxfs upgrade --finish` enables cache=fsync, vol");
+	expect("", HEALTH_OK, "(level 3 of 7): `paxfs upgrade --finish` enables cache=fsync, vol");
 	today.mark = x.level = KV_LEVEL;
 	expect("", HEALTH_WARNING, "2 of 3 copies: restart node 3 with a newer paxfs");
 	c.survey.of[3] = &today;

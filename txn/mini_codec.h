@@ -34,6 +34,8 @@ struct part {
 	uint32_t cond_count, read_count, mut_count;
 	uint32_t cond_cap, read_cap, mut_cap;
 	uint64_t rewritten; /* bytes that its patches store beside their own, by its last evaluation */
+	bool reads_lost;    /* that evaluation has met a lost block, whose bytes it would return */
+	bool patches_lost;  /* or to which it would add bytes */
 };
 
 void txn__part_release(struct part *p);

@@ -360,8 +360,13 @@ void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns)
  * [@key, @to) if @to is not empty? */
 bool tsm_write_pending(struct tsm *t, struct slice key, struct slice to);
 bool tsm_is_claimed(const struct tsm *t, struct slice key, struct slice to);
-/* The user's bytes in a value of TXN_TABLE_DATA; p is NULL if it is damaged. */
+/* The user's bytes in a value of TXN_TABLE_DATA; p is NULL if it is damaged or lost. */
 struct slice tsm_stored_value(struct slice stored, uint64_t *version);
+bool tsm_stored_is_lost(struct slice stored);
+/* Makes the lost block that stands for the unreadable one at @key of DATA or COPIES. It writes
+ * nothing, and needs no machine. Errors of the store. */
+int tsm_give_up(struct txn_store *s, enum txn_table table, struct slice key, uint64_t wall_ns,
+		struct buf *out);
 
 bool tsm_has_waiters(const struct tsm *t); /* for locks: parts, reads, a hold or a freeze */
 

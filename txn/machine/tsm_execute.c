@@ -107,7 +107,7 @@ static bool range_key(void *ctx, struct slice key, struct slice value)
 	struct range_check *r = ctx;
 	uint64_t version = 0;
 
-	if (!tsm_stored_value(value, &version).p) {
+	if (!txn__stored_outline(value, &version).p) {
 		r->paused = !value.p;
 		r->damaged = !r->paused;
 		return false;
@@ -199,6 +199,9 @@ static int cond_check(struct tsm *t, const struct txn_cond *c, uint32_t index, s
 	saw_absence(t, c->key);
 	if (field)
 		saw_version(t, v.version);
+	if (v.status == 0 && tsm_stored_is_lost(buf_slice(&t->value)) &&
+	    (field || !cond_holds(c, 0, &v)))
+		return fail_whole(t, ERR_CORRUPT); /* the reply would have the value */
 	if (field && v.status == 0 && (size_t)c->field.offset + c->field.width > v.value.len)
 		return fail_item(t, ERR_BAD_FIELD, index, &v);
 	return cond_holds(c, v.status, &v) ? 0 : fail_item(t, ERR_CONDITION, index, &v);
@@ -221,6 +224,7 @@ static void read_key(struct tsm *t, struct slice key, struct reply_value *v)
 							 : ERR_ELSEWHERE;
 	if (v->status == ERR_NOT_FOUND)
 		saw_absence(t, key);
+	t->part.reads_lost |= v->status == 0 && tsm_stored_is_lost(buf_slice(&t->value));
 }
 
 /* The value that a reference leads to, given the one that holds it. Their chain began at @first. */
@@ -321,7 +325,7 @@ static bool scan_item(void *ctx, struct slice key, struct slice stored)
 		return false;
 	}
 	s->more = s->paused = !stored.p;
-	v.value = tsm_stored_value(stored, &v.version);
+	v.value = txn__stored_outline(stored, &v.version);
 	if (!v.value.p && !s->more) {
 		s->damaged = true;
 		return false;
@@ -333,6 +337,8 @@ static bool scan_item(void *ctx, struct slice key, struct slice stored)
 		le32_put(length, (uint32_t)v.value.len);
 		v = (struct reply_value){.version = TXN_VERSION_OUTLINE,
 					 .value = slice_of(length, 4)};
+	} else {
+		t->part.reads_lost |= tsm_stored_is_lost(stored);
 	}
 	enc_u64(&t->reply, s->read->kind == TXN_SCAN_REF ? REPLY_ITEM_REF : REPLY_ITEM);
 	enc_bytes(&t->reply, key);
@@ -388,8 +394,8 @@ static int do_reads(struct tsm *t)
 			status = do_scan(t, i);
 		if (!status && reply_size(t) > REPLY_SIZE_MAX)
 			status = fail_item(t, ERR_TOO_BIG, t->part.read_index[i], NULL);
-		if (!status && t->err)
-			status = fail_whole(t, t->err);
+		if (!status && (t->err || t->part.reads_lost))
+			status = fail_whole(t, t->err ? t->err : ERR_CORRUPT);
 	}
 	t->gap_bytes = 0;
 	if (status)
@@ -430,6 +436,14 @@ static int whole_reply(struct tsm *t, int status)
 	return fail_whole(t, ERR_NOMEM);
 }
 
+/* Of mutations that could be carried out. A claimant has acknowledged its writes already. */
+static int refusal(struct tsm *t)
+{
+	if (t->part.patches_lost && !t->part.claimant)
+		return ERR_CORRUPT;
+	return t->pins.short_of_space || t->part.flags & PART_VERDICTS ? txn__lack_of_space(t) : 0;
+}
+
 int txn__evaluate(struct tsm *t, uint64_t stamp)
 {
 	struct looked l = {.key = {0}};
@@ -442,8 +456,7 @@ int txn__evaluate(struct tsm *t, uint64_t stamp)
 	if (status)
 		return whole_reply(t, status);
 	status = txn__evaluate_again(t, stamp);
-	if (status || !(t->pins.short_of_space || t->part.flags & PART_VERDICTS) ||
-	    (status = txn__lack_of_space(t)) == 0)
+	if (status || (status = refusal(t)) == 0)
 		return status;
 	txn__changes_drop(t);
 	return whole_reply(t, fail_whole(t, status));
@@ -459,6 +472,7 @@ int txn__evaluate_again(struct tsm *t, uint64_t stamp)
 	txn__reply_head(&t->reply, &h);
 	t->pins.passed = 0;
 	t->part.rewritten = 0;
+	t->part.reads_lost = t->part.patches_lost = false;
 	status = do_reads(t);
 	if (!status)
 		status = do_mutations(t, stamp);

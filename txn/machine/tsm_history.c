@@ -362,6 +362,46 @@ int txn__history_scan(struct tsm *t, struct slice from, struct slice to, txn_his
 	return err ? err : s.err;
 }
 
+/* ---- the stamp of an unreadable block ---- */
+
+struct dating {
+	bool is_copy;
+	uint64_t written;
+	int err;
+};
+
+/* A hider comes last among the records of its key. */
+static bool note_written(void *ctx, struct slice key, struct slice record)
+{
+	struct dating *d = ctx;
+	struct kept k;
+
+	d->err = kept_decode(key, record, &k);
+	if (!d->err)
+		d->written = k.hidden || d->is_copy ? k.written : k.until;
+	return !d->err;
+}
+
+int txn__history_written(struct txn_store *s, enum txn_table table, struct slice key, uint64_t *out)
+{
+	struct dating d = {.is_copy = table == TXN_TABLE_COPIES, .written = STAMP_UNKNOWN};
+	struct buf from = BUF_INIT, to = BUF_INIT;
+	int err;
+
+	if (d.is_copy)
+		buf_add_slice(&to, key);
+	else
+		(void)kept_key(&to, key, HIDDEN);
+	buf_add_u8(&to, 0);
+	buf_must(&to);
+	err = s->scan(s, TXN_TABLE_HISTORY, d.is_copy ? key : kept_key(&from, key, 0), buf_slice(&to),
+		      note_written, &d);
+	*out = d.written;
+	buf_release(&from);
+	buf_release(&to);
+	return err ? err : d.err;
+}
+
 /* ---- keeping ---- */
 
 static void kept_put(struct tsm *t, struct slice key, const struct kept *k, struct slice value)

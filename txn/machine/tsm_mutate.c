@@ -1,4 +1,5 @@
 /* The mutations of one part. They change an overlay, which is then written or dropped whole. */
+#include "base/bytes.h"
 #include "base/u64.h"
 #include "txn/machine/tsm_execute_internal.h"
 
@@ -10,6 +11,7 @@ struct overlay_node {
 	struct slice value; /* in `copy`, or in the part if a PUT came last */
 	struct buf copy;
 	uint64_t version; /* before */
+	uint64_t lost;	  /* while it is a lost block: what that stores as its version; else 0 */
 	struct replaced old;
 	bool existed, exists;
 	uint8_t data[];
@@ -72,6 +74,8 @@ static struct overlay_node *working(struct tsm *t, struct slice key, enum txn_ne
 	n = node_add(t, key);
 	n->existed = n->exists = err == 0;
 	n->version = version;
+	if (n->exists && tsm_stored_is_lost(buf_slice(&t->value)))
+		n->lost = be64_get(t->value.data);
 	n->old = replaced_of(buf_slice(&t->value));
 	n->value = value;
 	return n;
@@ -116,7 +120,7 @@ void txn__changes_write(struct tsm *t, uint64_t stamp)
 		if (txn_key_is_block(n->key))
 			t->block_version = u64_max(t->block_version, version);
 		buf_reset(&t->enc);
-		buf_add_be64(&t->enc, version);
+		buf_add_be64(&t->enc, n->lost ? n->lost : version);
 		buf_add_be64(&t->enc, stamp);
 		txn__store_put_tail(t, TXN_TABLE_DATA, n->key, n->value);
 		txn__stamp_raise(t, version);
@@ -216,7 +220,7 @@ static bool range_delete_key(void *ctx, struct slice key, struct slice stored)
 		n = node_add(r->t, key);
 		n->existed = true;
 		n->old = replaced_of(stored);
-		(void)tsm_stored_value(stored, &n->version);
+		(void)txn__stored_outline(stored, &n->version);
 	}
 	n->exists = false;
 	r->count++;
@@ -244,6 +248,18 @@ static int delete_range(struct tsm *t, const struct txn_mut *u, uint64_t stamp, 
 	return !err && r.paused ? ERR_TOO_BIG : err;
 }
 
+/* The block stays lost while any of its bytes remain. A write that is older than the loss may have
+ * been acknowledged, so its replay must not fail. */
+static void change_lost(struct tsm *t, struct overlay_node *n, const struct txn_mut *u, uint64_t stamp)
+{
+	bool covers = u->kind == TXN_CUT || (u->kind == TXN_PATCH && u->value.len >= n->value.len);
+
+	if (!n->exists || (covers && u->number == 0))
+		n->lost = 0;
+	else if (u->kind != TXN_CUT && txn__lost_version(stamp) > n->lost)
+		t->part.patches_lost = true;
+}
+
 int txn__mutate(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64_t *number)
 {
 	bool replaces = u->kind == TXN_PUT || u->kind == TXN_DELETE;
@@ -258,8 +274,11 @@ int txn__mutate(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64_t
 	if (replaces) { /* they need no copy of the value */
 		n->exists = u->kind == TXN_PUT;
 		n->value = n->exists ? u->value : (struct slice){0};
+		n->lost = 0;
 		return 0;
 	}
+	if (n->lost)
+		change_lost(t, n, u, stamp);
 	if (n->value.p != n->copy.data && buf_set(&n->copy, n->value) != 0)
 		return ERR_NOMEM;
 	if (u->kind == TXN_PATCH || u->kind == TXN_OR)

@@ -197,10 +197,11 @@ static bool skips(const struct query *q, uint8_t kind)
 static struct tsm_query_item item_of(struct query *q, struct slice key, struct slice stored)
 {
 	uint64_t version;
-	struct slice value = tsm_stored_value(stored, &version);
+	struct slice value = txn__stored_outline(stored, &version);
+	size_t shown = tsm_stored_is_lost(stored) ? 0 : value.len; /* the caller's own read fails */
 
 	note_error(q, value.p ? 0 : ERR_CORRUPT);
-	return (struct tsm_query_item){key, value, true, (uint32_t)value.len};
+	return (struct tsm_query_item){key, slice_of(value.p, shown), true, (uint32_t)value.len};
 }
 
 /* The place behind the last one that the query meets. */
@@ -248,6 +249,12 @@ static void change_add(struct query *q, struct slice key, struct slice stored)
 	item_add(q, item);
 }
 
+/* A copy that left out a lost block of unknown age might have a hole there. */
+static bool may_be_new(const struct query *q, struct slice key, uint64_t written)
+{
+	return written == STAMP_UNKNOWN && txn_key_is_block(key) && q->want == q->period.upto;
+}
+
 /* History may take half of the effort, so that the page can use what it has found. */
 static bool note_replaced(void *ctx, struct slice key, uint64_t written, uint64_t until,
 			  size_t bytes)
@@ -267,7 +274,8 @@ static bool note_replaced(void *ctx, struct slice key, uint64_t written, uint64_
 	}
 	count_record(q, bytes);
 	q->has_old_blocks |= txn_key_is_block(key);
-	if (in_older != in_newer && !q->last_listed && !skips(q, key_kind(key))) {
+	if ((in_older != in_newer || (in_newer && may_be_new(q, key, written))) &&
+	    !q->last_listed && !skips(q, key_kind(key))) {
 		enc_bytes(&q->replaced, key);
 		q->last_listed = true;
 	}
@@ -316,7 +324,7 @@ static void add_if_created(struct query *q, struct slice key, struct slice store
 			stored = look_up(q, key, q->period.upto, TXN_NEED_HEADER);
 		q->births = is_within(q->period, stored) ? q->births + !has_stamp : 0;
 	}
-	if (is_within(q->period, stored))
+	if (is_within(q->period, stored) || may_be_new(q, key, txn__stored_stamp(stored)))
 		change_add(q, key, q->want == q->period.upto ? stored : (struct slice){0});
 }
 

@@ -1,26 +1,44 @@
-/* The values of DATA, as they are stored. */
+/* The values of DATA, as they are stored. README.md describes lost blocks. */
 #include "base/bytes.h"
 #include "txn/machine/tsm_internal.h"
 
-#define HEADER_SIZE 16u /* of a stored value: version be64 | timestamp be64 */
+#define HEADER_SIZE 16u	  /* of a stored value: version be64 | timestamp be64 */
+#define LOST_TAG    0xf0u /* begins a lost block. The time of its loss follows, in microseconds */
 
-struct slice tsm_stored_value(struct slice stored, uint64_t *version)
+_Static_assert((uint64_t)LOST_TAG << 56 > TSM_STAMP_MAX, "no version begins with the tag");
+
+bool tsm_stored_is_lost(struct slice stored)
+{
+	return stored.p && stored.len >= HEADER_SIZE && stored.p[0] == LOST_TAG;
+}
+
+struct slice txn__stored_outline(struct slice stored, uint64_t *version)
 {
 	if (!stored.p || stored.len < HEADER_SIZE)
 		return (struct slice){0};
-	*version = be64_get(stored.p);
+	*version = tsm_stored_is_lost(stored) ? txn__stored_stamp(stored) : be64_get(stored.p);
 	return slice_of(stored.p + HEADER_SIZE, stored.len - HEADER_SIZE);
+}
+
+struct slice tsm_stored_value(struct slice stored, uint64_t *version)
+{
+	return tsm_stored_is_lost(stored) ? (struct slice){0} : txn__stored_outline(stored, version);
 }
 
 bool txn__stored_ok(struct slice stored)
 {
 	return stored.len >= HEADER_SIZE && stored.len <= HEADER_SIZE + VALUE_SIZE_MAX &&
-	       be64_get(stored.p) <= TSM_STAMP_MAX;
+	       (be64_get(stored.p) <= TSM_STAMP_MAX || tsm_stored_is_lost(stored));
 }
 
 uint64_t txn__stored_stamp(struct slice stored)
 {
 	return stored.len < HEADER_SIZE ? 0 : be64_get(stored.p + 8);
+}
+
+uint64_t txn__lost_version(uint64_t wall_ns)
+{
+	return (uint64_t)LOST_TAG << 56 | wall_ns / 1000;
 }
 
 int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *value)
@@ -33,11 +51,36 @@ int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *v
 	if (err == ERR_NOT_FOUND)
 		return err;
 	if (!err) {
-		*value = tsm_stored_value(buf_slice(&t->value), version);
+		*value = txn__stored_outline(buf_slice(&t->value), version);
 		if (!value->p)
 			err = ERR_CORRUPT;
 	}
 	if (err)
 		txn__fail(t, err);
 	return err;
+}
+
+int tsm_give_up(struct txn_store *s, enum txn_table table, struct slice key, uint64_t wall_ns,
+		struct buf *out)
+{
+	uint64_t stamp;
+	size_t len;
+	int err;
+
+	s->need = TXN_NEED_HEADER;
+	err = s->get(s, table, key, out);
+	stamp = err ? 0 : txn__stored_stamp(buf_slice(out));
+	s->need = TXN_NEED_LENGTH;
+	err = s->get(s, table, key, out);
+	s->need = TXN_NEED_ALL;
+	if (!err && !stamp)
+		err = txn__history_written(s, table, key, &stamp);
+	if (err || out->len < HEADER_SIZE)
+		return err ? err : ERR_CORRUPT;
+	len = out->len;
+	buf_reset(out);
+	buf_add_be64(out, txn__lost_version(wall_ns));
+	buf_add_be64(out, stamp);
+	buf_resize(out, len);
+	return buf_ok(out) ? 0 : ERR_NOMEM;
 }

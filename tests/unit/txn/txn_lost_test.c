@@ -1,0 +1,232 @@
+/* Lost blocks: no read returns their bytes, and no write that may be acknowledged fails. */
+#include "tests/lib/txn_movers.h"
+#include "txn/machine/tsm_query.h"
+
+#define S txm.source
+#define T txm.target
+
+enum place_of_bytes { IN_CELL, IN_BLOB }; /* a blob takes its header along */
+
+static struct slice block(const char *name)
+{
+	return txm_key(1, FS_KIND_BLOCK, name);
+}
+
+static void lose_at(enum txn_table table, struct slice key, enum place_of_bytes place, uint64_t ns)
+{
+	struct buf value = BUF_INIT;
+
+	for (unsigned i = 0; i < 2; i++) {
+		struct txn_store *s = txn_mem_store(S->h.mem[i]);
+
+		txn_mem_fail_nth(S->h.mem[i], place == IN_BLOB, ERR_CORRUPT);
+		CHECK_OK(tsm_give_up(s, table, key, ns, &value));
+		txn_mem_begin(S->h.mem[i]);
+		s->put(s, table, key, buf_slice(&value));
+		txn_mem_commit(S->h.mem[i]);
+	}
+	buf_release(&value);
+}
+
+static void lose(const char *name, enum place_of_bytes place)
+{
+	lose_at(TXN_TABLE_DATA, block(name), place, S->h.clock_ns);
+	S->h.clock_ns += NS_PER_S;
+}
+
+static void check_lost(struct txm_group *g, uint64_t pin, const char *name)
+{
+	txn_get(&txm.m, block(name));
+	CHECK_ERR(txm_read(g, pin), ERR_CORRUPT);
+	CHECK_OK(tsm_failed(g->h.tsm[0]));
+}
+
+static int apply(void)
+{
+	return txm_apply(S, txm_request(S, 0, false));
+}
+
+static int patch(const char *name, uint32_t at, const char *bytes)
+{
+	txn_patch(&txm.m, block(name), at, slice_str(bytes));
+	return apply();
+}
+
+static void setup(void)
+{
+	txm_setup();
+	S->h.marks = true;
+	S->h.clock_ns += NS_PER_S;
+	CHECK_OK(txm_put(S, block("a"), "first"));
+	CHECK_OK(txm_put(S, block("b"), "second"));
+}
+
+/* ---- reads ---- */
+
+static void only_reads_of_its_bytes_fail(void)
+{
+	lose("a", IN_CELL);
+	check_lost(S, 0, "a");
+	txm_check_value(S, 0, block("b"), "second");
+	txn_scan(&txm.m, block("a"), block("c"), 10);
+	CHECK_ERR(txm_read(S, 0), ERR_CORRUPT);
+	txn_scan_keys(&txm.m, block("a"), block("c"), 10);
+	CHECK_OK(txm_read(S, 0));
+	CHECK_INT_EQ(txm.r.reads[0].item_count, 2);
+}
+
+static void a_failed_condition_shows_no_bytes(void)
+{
+	lose("a", IN_CELL);
+	txn_if_absent(&txm.m, block("a"));
+	CHECK_ERR(txm_put(S, block("c"), "third"), ERR_CORRUPT);
+	txn_if_exists(&txm.m, block("a"));
+	CHECK_OK(txm_put(S, block("c"), "third"));
+}
+
+static void it_moves_with_its_shard(void)
+{
+	lose("a", IN_BLOB);
+	txm_begin();
+	txm_give();
+	txm_finish();
+	check_lost(T, 0, "a");
+	txm_check_value(T, 0, block("b"), "second");
+}
+
+/* ---- writes ---- */
+
+static void only_a_write_of_all_its_bytes_revives_it(void)
+{
+	lose("a", IN_CELL);
+	lose("b", IN_BLOB);
+	CHECK_ERR(patch("a", 0, "four"), ERR_CORRUPT);
+	CHECK_ERR(patch("a", 5, "appended"), ERR_CORRUPT);
+	txn_cut(&txm.m, block("a"), 4);
+	CHECK_OK(apply());
+	check_lost(S, 0, "a");
+	CHECK_OK(patch("a", 0, "four"));
+	txm_check_value(S, 0, block("a"), "four");
+	CHECK_OK(txm_put(S, block("b"), "new"));
+	txm_check_value(S, 0, block("b"), "new");
+}
+
+static void the_replay_of_an_earlier_write_succeeds(void)
+{
+	lose_at(TXN_TABLE_DATA, block("a"), IN_CELL, S->h.clock_ns + 60 * NS_PER_S);
+	txn_put(&txm.m, block("b"), slice_str("together"));
+	CHECK_OK(patch("a", 1, "x"));
+	check_lost(S, 0, "a");
+	txm_check_value(S, 0, block("b"), "together");
+}
+
+static void a_prepared_write_commits(void)
+{
+	txn_patch(&txm.m, block("a"), 1, slice_str("x"));
+	txn_put(&txm.m, block("b"), slice_str("together"));
+	CHECK_OK(txm_prepare(S, 1));
+	lose_at(TXN_TABLE_DATA, block("a"), IN_CELL, 0);
+	txh_restart(&S->h);
+	txm_commit(S, 1);
+	check_lost(S, 0, "a");
+	txm_check_value(S, 0, block("b"), "together");
+}
+
+/* ---- snapshots ---- */
+
+static void it_hides_no_older_value_of_a_snapshot(void)
+{
+	txm_pin(1, false);
+	CHECK_OK(txm_put(S, block("a"), "later"));
+	txm_pin(2, false);
+	lose("a", IN_BLOB);
+	txm_check_value(S, 1, block("a"), "first");
+	check_lost(S, 2, "a");
+	CHECK_OK(txm_put(S, block("a"), "restored"));
+	txm_check_value(S, 1, block("a"), "first");
+	check_lost(S, 2, "a");
+}
+
+static void a_hidden_block_stays_hidden(void)
+{
+	txm_pin(1, false);
+	CHECK_OK(txm_put(S, block("c"), "third"));
+	txm_pin(2, false);
+	CHECK_OK(txm_put(S, block("c"), NULL));
+	lose("c", IN_BLOB);
+	txm_check_value(S, 0, block("c"), NULL);
+	txm_check_value(S, 1, block("c"), NULL);
+	check_lost(S, 2, "c");
+}
+
+static bool take_key(void *ctx, struct slice key, struct slice value)
+{
+	(void)value;
+	CHECK_OK(buf_set(ctx, key));
+	return false;
+}
+
+static void a_copy_of_a_snapshot_can_be_lost(void)
+{
+	struct txn_store *s = txn_mem_store(S->h.mem[0]);
+	struct buf key = BUF_INIT;
+
+	txm_pin(1, false);
+	CHECK_OK(txm_put(S, block("a"), "later"));
+	CHECK_OK(s->scan(s, TXN_TABLE_COPIES, (struct slice){0}, (struct slice){0}, take_key, &key));
+	lose_at(TXN_TABLE_COPIES, buf_slice(&key), IN_BLOB, S->h.clock_ns);
+	check_lost(S, 1, "a");
+	txm_check_value(S, 0, block("a"), "later");
+	buf_release(&key);
+}
+
+/* Returns how many there are. Each must have a size, but no bytes. */
+static uint32_t changes(uint64_t have, uint64_t want)
+{
+	const struct tsm_query q = {.have = have, .want = want, .effort = TSM_QUERY_EFFORT_MAX,
+				    .from = block(""), .to = block("z")};
+	struct buf body = BUF_INIT;
+	struct tsm_query_page page;
+	struct tsm_output o;
+
+	tsm_read_query(&body, &q);
+	tsm_read(S->h.tsm[0], 1, buf_slice(&body), S->h.now_ns);
+	buf_release(&body);
+	CHECK(tsm_output_next(S->h.tsm[0], &o));
+	CHECK_OK(tsm_query_decode(o.bytes, &page));
+	for (uint32_t i = 0; i < page.count; i++) {
+		struct tsm_query_item item = tsm_query_item_decode(&page.items);
+
+		CHECK_TRUE(item.exists && item.size > 0 && item.value.len == 0);
+	}
+	return page.count;
+}
+
+static void a_block_of_unknown_age_counts_as_new(void)
+{
+	txm_pin(1, false);
+	CHECK_OK(txm_put(S, block("c"), "third"));
+	txm_pin(2, false);
+	lose("a", IN_CELL);
+	lose("c", IN_BLOB);
+	CHECK_INT_EQ(changes(1, 2), 1);
+	CHECK_INT_EQ(changes(2, 1), 0); /* an undo would make a hole of it */
+	CHECK_OK(txm_put(S, block("c"), "restored"));
+	CHECK_INT_EQ(changes(1, 2), 1);
+}
+
+#define TEST(fn) CHECK_TEST_WITH(setup, txm_teardown, fn)
+static const struct check_test tests[] = {
+	TEST(only_reads_of_its_bytes_fail),
+	TEST(a_failed_condition_shows_no_bytes),
+	TEST(it_moves_with_its_shard),
+	TEST(only_a_write_of_all_its_bytes_revives_it),
+	TEST(the_replay_of_an_earlier_write_succeeds),
+	TEST(a_prepared_write_commits),
+	TEST(it_hides_no_older_value_of_a_snapshot),
+	TEST(a_hidden_block_stays_hidden),
+	TEST(a_copy_of_a_snapshot_can_be_lost),
+	TEST(a_block_of_unknown_age_counts_as_new),
+};
+
+CHECK_MAIN(tests)

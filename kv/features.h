@@ -49,7 +49,8 @@ enum kv_level_source {
 	X(MIRROR_ROLE, 6, MARK, "the role mirror", false)                                          \
 	X(SITES, 6, EPOCH, "a mirror", false)                                                      \
 	X(PUSHES, 6, MARK, "faster large writes", false)                                           \
-	X(REVERTS, 7, EPOCH, "promotion of a full standby", true)
+	X(REVERTS, 7, EPOCH, "promotion of a full standby", true)                                  \
+	X(LOST_BLOCKS, 7, MARK, "giving up unreadable blocks", true)
 
 #define X(name, level, source, text, advertised) KV_FEATURE_##name,
 enum kv_feature { KV_FEATURES(X) KV_FEATURE_COUNT };

@@ -8,10 +8,6 @@
 #define KV_SCRUB_FILES	     "\301files"       /* only asks */
 #define KV_SCRUB_CHECK_FILES "\301check-files" /* begins a check from the first file */
 
-/* A third body: | group -> the member has unnamed damage | the key of each unreadable block*.
- * Nodes up to 0.6.0 answer ERR_PROTO. */
-#define KV_SCRUB_BAD "\301bad-blocks"
-
 struct kv_file_check { /* the running or the last one */
 	uint32_t node;
 	bool running;

@@ -126,7 +126,9 @@ int engine_mend_take(struct engine_group *g, const struct engine_key *key, uint6
 	int err = engine__get(g, pos, true, &stored);
 	bool fits = false;
 
-	if (!err && engine__ref_decode(pos, buf_slice(&stored), &ref))
+	if (!err && v->is_lost)
+		fits = v->epoch == epoch && fits_slot(g, pos, v);
+	else if (!err && engine__ref_decode(pos, buf_slice(&stored), &ref))
 		fits = fits_reference(buf_slice(&stored), ref, buf_slice(&v->bytes));
 	else if (!err)
 		fits = v->epoch == epoch && v->bytes.len == stored.len && fits_slot(g, pos, v);
@@ -134,6 +136,19 @@ int engine_mend_take(struct engine_group *g, const struct engine_key *key, uint6
 	if (!fits)
 		return err ? err : ERR_STALE;
 	replace(g, pos, buf_slice(&v->bytes));
+	return 0;
+}
+
+int engine_mend_give_up(struct engine_group *g, const struct engine_key *key, struct slice value)
+{
+	struct engine_pos pos = pos_of(key);
+	struct buf old = BUF_INIT;
+	int err = engine__is_bad(g, pos) ? engine_get(g, pos.table, pos.key, &old) : 0;
+
+	buf_release(&old);
+	if (err != ERR_CORRUPT && err != ERR_IO)
+		return ERR_STALE;
+	replace(g, pos, value);
 	return 0;
 }
 

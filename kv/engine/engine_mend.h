@@ -39,6 +39,7 @@ struct engine_value {	/* the key has had these bytes at all slots from `from` to
 	uint64_t epoch; /* of the state; 0: the slots prove nothing */
 	uint64_t from, to;
 	struct buf bytes;
+	bool is_lost; /* the bytes stand for a block that was given up, so no checksum fits them */
 };
 
 /* Moves @key to the first noted bad key at or behind it; false: there is none. Any thread. */
@@ -56,6 +57,9 @@ int engine_mend_give(struct engine_group *g, const struct engine_key *key, uint6
  * an error of engine_get. */
 int engine_mend_take(struct engine_group *g, const struct engine_key *key, uint64_t epoch,
 		     const struct engine_value *v);
+
+/* Writes @value, if @key is a bad key and still unreadable. Otherwise ERR_STALE. */
+int engine_mend_give_up(struct engine_group *g, const struct engine_key *key, struct slice value);
 
 /* Looks at some blocks from @key on, which is zeroed at first, and advances it. Writes whole ones
  * that lie in blobs anew, so that they get late cells, and adds their number to *@moved.

@@ -501,7 +501,7 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 		job->unreadable |= apply_weigh(a->engine, &job->weight) != 0;
 		return 0;
 	case KV_JOB_MEND:
-		return apply_mend(a->engine, a->vacant ? 0 : a->epoch.number, a->rescued, job->mend);
+		return apply_mend(&a->store, a->vacant ? 0 : a->epoch.number, a->rescued, job->mend);
 	case KV_JOB_REOPEN:
 		return a->failed == ERR_CANCELED ? a->failed : (a->failed = reopen(a));
 	case KV_JOB_EXAMINE:

@@ -2,10 +2,13 @@
 
 #include "base/err.h"
 #include "kv/engine/engine_patch.h"
+#include "kv/replica/store_engine.h"
+#include "txn/machine/tsm.h"
 
-int apply_mend(struct engine_group *g, uint64_t epoch, struct apply_origin rescued,
+int apply_mend(struct store_engine *s, uint64_t epoch, struct apply_origin rescued,
 	       struct apply_mend *m)
 {
+	struct engine_group *g = s->group;
 	int err;
 
 	if (engine_patch_stage(g) != ENGINE_WHOLE)
@@ -19,6 +22,11 @@ int apply_mend(struct engine_group *g, uint64_t epoch, struct apply_origin rescu
 		return engine_mend_unspill(g, &m->key, &m->mended);
 	if (m->step == APPLY_MEND_FIND)
 		return engine_mend_find(g, &m->key, &m->mended);
+	if (m->step == APPLY_MEND_GIVE_UP) {
+		err = store_engine_give_up(s, buf_slice(&m->key.bytes), m->wall_ns, &m->value.bytes);
+		return err ? err : engine_mend_give_up(g, &m->key, buf_slice(&m->value.bytes));
+	}
+	m->value.is_lost = m->key.table == TABLE_BLOCK && tsm_stored_is_lost(buf_slice(&m->value.bytes));
 	if (rescued.epoch && m->value.epoch == rescued.epoch && m->value.to <= rescued.slot)
 		epoch = rescued.epoch; /* the change list reaches back across the rescue */
 	err = engine_mend_take(g, &m->key, epoch, &m->value);

@@ -4,11 +4,14 @@
 
 #include "kv/engine/engine_mend.h"
 
+struct store_engine;
+
 enum apply_mend_step {
 	APPLY_MEND_FIND, /* key -> key, slot, mended */
 	APPLY_MEND_GIVE, /* key, slot -> value */
 	APPLY_MEND_TAKE, /* key, value -> mended */
 	APPLY_MEND_UNSPILL, /* key -> key, mended */
+	APPLY_MEND_GIVE_UP, /* key, wall_ns */
 };
 
 struct apply_mend {
@@ -16,6 +19,7 @@ struct apply_mend {
 	struct engine_key key;
 	struct engine_value value;
 	uint64_t slot;	 /* of the damaged state */
+	uint64_t wall_ns;
 	uint32_t mended; /* values written so far */
 };
 
@@ -25,7 +29,7 @@ struct apply_origin {	/* the state that a rescue has continued, in this process 
 };
 
 /* Returns as the step's function in engine_mend.h; ERR_NOT_READY while a patch is decided. */
-int apply_mend(struct engine_group *g, uint64_t epoch, struct apply_origin rescued,
+int apply_mend(struct store_engine *s, uint64_t epoch, struct apply_origin rescued,
 	       struct apply_mend *m);
 void apply_mend_release(struct apply_mend *m);
 

@@ -37,6 +37,9 @@ void store_engine_on_write(struct store_engine *s, void (*wrote)(void *ctx, stru
  * initial state; ERR_CORRUPT, ERR_IO. */
 int store_engine_load(struct store_engine *s);
 
+/* As tsm_give_up, for a key of TABLE_BLOCK. */
+int store_engine_give_up(struct store_engine *s, struct slice key, uint64_t wall_ns, struct buf *out);
+
 /* As engine_estimate, with the bytes of the old values that snapshots hold: a move copies them. */
 int store_engine_estimate(struct engine_group *g, struct slice from, struct slice to,
 			  struct engine_size *sum);

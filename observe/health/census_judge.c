@@ -218,7 +218,8 @@ static bool advise_on_damage(const struct census *c, uint32_t group, struct msg 
 		msg_add(m, "no running node has the lost data: start the missing nodes, so that "
 			   "the damaged copies can be repaired");
 	else if (sound == 0 && !runs)
-		msg_add(m, "no sound copy is left: save what is readable, and restore a backup");
+		msg_add(m, "no sound copy is left: save what is readable; `paxfs scrub --give-up` "
+			   "accepts the loss of single blocks");
 	else if (full)
 		msg_add(m, "free space on node %u for its repair", full);
 	else

@@ -84,6 +84,10 @@ void kv__mend_cancel_all(struct kv_node *n);
 int kv__mend_ask(struct node_group *g, uint32_t from, struct apply_mend *m); /* on a fiber */
 void kv__mend_request(struct kv_node *n, const struct kv_caller *c, struct slice body);
 
+/* ---- node_bad_blocks.c ---- */
+/* Answers a body of kv/bad_blocks_wire.h. False: @body is none. */
+bool kv__bad_blocks_request(struct kv_node *n, const struct kv_caller *c, struct slice body);
+
 /* ---- mend_file.c ---- */
 void kv__bad_keys_save(struct kv_node *n); /* if they have changed */
 void kv__bad_keys_load(struct kv_node *n);

@@ -3,7 +3,6 @@
 #include "base/mem.h"
 #include "kv/engine/engine_mend.h"
 #include "kv/engine/engine_tally.h"
-#include "kv/file_check_wire.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_scrub.h"
 #include "kv/replica/scrubber.h"
@@ -465,41 +464,16 @@ static int take_requests(struct kv_node *n, struct slice body)
 	return d.err;
 }
 
-static int list_bad_blocks(struct kv_node *n, struct slice body, struct buf *out)
-{
-	struct engine_key key = {.table = TABLE_BLOCK};
-	const struct node_group *g;
-	struct dec d;
-
-	dec_init(&d, slice_of(body.p + strlen(KV_SCRUB_BAD), body.len - strlen(KV_SCRUB_BAD)));
-	g = n->groups[dec_u64_max(&d, GROUPS_MAX - 1)];
-	if (dec_end(&d) != 0)
-		return ERR_PROTO;
-	if (!g || !kv_members_have(&n->roster.groups[g->id].members, n->cfg.id))
-		return ERR_NO_GROUP;
-	enc_bool(out, engine_damage(engine_of(g)).unnamed);
-	while (engine_seek_bad_key(engine_of(g), &key) && key.table == TABLE_BLOCK) {
-		enc_bytes(out, buf_slice(&key.bytes));
-		buf_add_u8(&key.bytes, 0);
-		buf_must(&key.bytes);
-	}
-	buf_release(&key.bytes);
-	return 0;
-}
-
 void kv__scrub_request(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct buf b = BUF_INIT;
 	bool recount = slice_eq(body, slice_str(KV_SCRUB_RECOUNT));
 	bool tallies = recount || slice_eq(body, slice_str(KV_SCRUB_TALLIES));
-	bool lists = slice_has_prefix(body, slice_str(KV_SCRUB_BAD));
 	int err = ERR_NOT_READY;
 
-	if (n->has_layout && lists)
-		err = list_bad_blocks(n, body, &b);
-	else if (n->has_layout)
+	if (n->has_layout)
 		err = tallies ? kv__tally_request(n, recount, &b) : take_requests(n, body);
-	for (uint32_t i = 0; !err && !tallies && !lists && i < n->group_count; i++) {
+	for (uint32_t i = 0; !err && !tallies && i < n->group_count; i++) {
 		const struct node_group *g = n->list[i];
 
 		if (!g->scrub.scrubber || !kv_replica_serving(g->replica))

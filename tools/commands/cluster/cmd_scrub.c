@@ -9,6 +9,7 @@
 #include "tools/ask/asking.h"
 #include "tools/cli/steering.h"
 #include "tools/commands/cluster/scrub_files.h"
+#include "tools/commands/cluster/scrub_give_up.h"
 #include "tools/commands/cluster/scrub_paths.h"
 #include "tools/commands/cluster/scrub_tallies.h"
 #include "tools/commands/commands.h"
@@ -16,7 +17,7 @@
 #include "tools/output/table.h"
 
 static const char help[] =
-	"usage: paxfs scrub [--wait | --status | --recount [--yes]]\n\n"
+	"usage: paxfs scrub [--wait | --status | --recount | --give-up] [--yes]\n\n"
 	"Reads all copies of all data from the disks, and compares them. The store repairs\n"
 	"a damaged copy from the sound ones. It also scrubs by itself, once a week.\n"
 	"Each node also checks its log and small files, and writes damaged ones anew.\n"
@@ -24,7 +25,8 @@ static const char help[] =
 	"If a scrub is running already, this command starts no other.\n\n";
 static const char epilog[] =
 	"With --wait or --status, the exit status is 1 if a copy is still damaged, or was\n"
-	"not checked. With --recount, it is 1 if a copy was not counted.\n";
+	"not checked. With --recount, it is 1 if a copy was not counted. With --give-up, it\n"
+	"is 1 if a copy has further damage.\n";
 
 struct scrubbed { /* a group */
 	struct kv_scrub record;
@@ -340,13 +342,27 @@ static void sum_up(const struct steering *s, const struct sums *sum, struct msg 
 	if (reported > sum->damaged + sum->repaired)
 		add_copies(m, reported, "copy reports damage", "copies report damage");
 	if (sum->only_copies)
-		msg_add(m, ". There is no other copy to repair from: check the disk, and restore the "
-			   "files that cannot be read from a backup");
+		msg_add(m, ". There is no other copy to repair from: check the disk. `paxfs scrub "
+			   "--give-up` accepts the loss of blocks; restore their files from a backup");
 	else if (sum->outvoted)
 		msg_add(m, ". A copy that differs from the majority may be the only whole one: "
 			   "see \"Copies that differ\" in docs/recover/damaged-data.md");
 	else if (sum->damaged || sum->missed)
 		msg_add(m, ". See `paxfs health`, and scrub again when all nodes are up");
+}
+
+static json_t *list_unreadable(struct steering *s, const struct sums *sum)
+{
+	const struct scrubbing *x = s->ctx;
+	struct bad_blocks *groups = mem_must_alloc(x->count * sizeof(*groups));
+	json_t *list;
+
+	for (uint32_t i = 0; i < x->count; i++)
+		if (sum->has_damage[i])
+			bad_blocks_find(s, i, &groups[i]);
+	list = scrub_paths(s, groups, x->count);
+	bad_blocks_free(groups, x->count);
+	return list;
 }
 
 static int tell(struct steering *s)
@@ -356,7 +372,7 @@ static int tell(struct steering *s)
 	json_t *files = s->waits || s->looks ? scrub_files_list(s, &sum.files) : json_array();
 	json_t *tallies = s->looks ? scrub_tallies(s) : NULL;
 	bool judges = s->waits || s->looks;
-	json_t *unreadable = judges ? scrub_paths(s, sum.has_damage) : NULL;
+	json_t *unreadable = judges ? list_unreadable(s, &sum) : NULL;
 	struct msg m = {""};
 	int rc;
 
@@ -404,7 +420,7 @@ static int run(struct steering *s)
 int cmd_scrub(int argc, char **argv)
 {
 	struct steering s = {.run = run};
-	bool recounts = false;
+	bool recounts = false, gives_up = false;
 	const struct cli_option options[] = {
 		{"-w, --wait", "show the progress, and then the findings", .set = &s.waits},
 		{"--status", "start nothing; show the running or the last scrub", .set = &s.looks},
@@ -412,7 +428,12 @@ int cmd_scrub(int argc, char **argv)
 		 "only count the records of each copy, and renew a\n"
 		 "tally that no copy matches",
 		 .set = &recounts},
-		{"-y, --yes", "recount even though nodes are missing", .set = &s.agreed},
+		{"--give-up",
+		 "start no scrub; accept the loss of the blocks that no\n"
+		 "member can read, so that their groups can be copied",
+		 .set = &gives_up},
+		{"-y, --yes", "recount despite missing nodes; give up without asking",
+		 .set = &s.agreed},
 		{0}};
 	struct cli_line l = {help, options, .client = &s.options, .words_max = INT_MAX,
 			     .epilog = epilog};
@@ -423,8 +444,12 @@ int cmd_scrub(int argc, char **argv)
 		return cli_usage("scrub", "give either --wait or --status");
 	if (recounts && s.looks)
 		return cli_usage("scrub", "give either --recount or --status");
-	if (s.agreed && !recounts)
-		return cli_usage("scrub", "--yes needs --recount");
+	if (gives_up && (recounts || s.looks || s.waits))
+		return cli_usage("scrub", "--give-up goes with none of --wait, --status and --recount");
+	if (s.agreed && !recounts && !gives_up)
+		return cli_usage("scrub", "--yes needs --recount or --give-up");
+	if (gives_up)
+		s.run = scrub_give_up;
 	if (recounts) {
 		s.run = scrub_recount;
 		s.waits = true;

@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "cell/cell_set.h"
 #include "fs/tree/fs_tree.h"
-#include "kv/file_check_wire.h"
+#include "kv/bad_blocks_wire.h"
 #include "kv/wire.h"
 #include "tools/ask/asking.h"
 #include "tools/output/progress_line.h"
@@ -33,52 +33,64 @@ static json_int_t count_up(json_t *counts, const void *key, size_t len)
 	return count;
 }
 
-static void take_keys(struct path_search *x, struct slice answer, json_t *seen, uint32_t members)
+/* ---- the blocks ---- */
+
+static void take_keys(struct bad_blocks *b, struct slice answer, json_t *seen, uint32_t copies)
 {
 	struct dec d;
 
 	dec_init(&d, answer);
-	x->is_partial |= dec_bool(&d);
+	b->has_other_damage |= dec_bool(&d);
 	while (!d.err && dec_rest(&d).len > 0) {
 		struct slice key = dec_bytes(&d, UINT16_MAX);
-		uint64_t data_id = cell_origin_of(key).data_id;
 
-		if (d.err || count_up(seen, key.p, key.len) != members)
+		if (d.err || count_up(seen, key.p, key.len) != copies)
 			continue;
-		(void)count_up(x->blocks, &data_id, sizeof(data_id));
-		x->nameless++;
+		enc_bytes(&b->keys, key);
+		b->count++;
 	}
+	buf_must(&b->keys);
 }
 
-/* A node that fails to answer may be able to read the blocks. */
-static void ask(struct path_search *x, uint32_t group)
+void bad_blocks_find(struct steering *s, uint32_t group, struct bad_blocks *b)
 {
-	struct reach_way way = cli_way(x->steering->session);
+	const struct kv_members *m = &s->census->roster.groups[group].members;
+	struct reach_way way = cli_way(s->session);
 	struct asking a = {way.loop, way.transport, KV_SCRUB, .wait_ns = way.wait_ns};
-	char *addresses = census_addresses(x->steering->census);
+	uint32_t ids[GROUP_REPLICAS_MAX], asked = 0, copies = 0;
 	json_t *seen = json_object();
 	struct buf body = BUF_INIT;
-	uint32_t members = 0;
 
 	buf_add_slice(&body, slice_str(KV_SCRUB_BAD));
 	enc_u64(&body, group);
 	buf_must(&body);
 	a.body = buf_slice(&body);
-	asking_add(&a, addresses);
+	for (const uint32_t *id = m->ids; id < m->ids + m->count; id++) {
+		if (!s->census->survey.of[*id]) {
+			b->absent = *id;
+			continue;
+		}
+		asking_add(&a, kv_roster_node(&s->census->roster, *id)->address);
+		ids[asked++] = *id;
+	}
 	(void)asking_run(&a); /* each item has its error */
-	for (uint32_t i = 0; i < a.count; i++)
-		members += a.items[i].err != ERR_NO_GROUP;
-	for (uint32_t i = 0; i < a.count; i++) {
-		if (!a.items[i].err)
-			take_keys(x, buf_slice(&a.items[i].reply), seen, members);
-		else if (a.items[i].err != ERR_NO_GROUP)
-			x->is_partial = true;
+	for (uint32_t i = 0; i < a.count && i < asked; i++)
+		copies += a.items[i].err != ERR_NO_GROUP;
+	for (uint32_t i = 0; i < a.count && i < asked; i++) {
+		if (!a.items[i].err) {
+			take_keys(b, buf_slice(&a.items[i].reply), seen, copies);
+			b->member = b->member ? b->member : ids[i];
+		} else if (a.items[i].err != ERR_NO_GROUP) {
+			b->absent = ids[i];
+			b->err = a.items[i].err;
+		}
 	}
 	asking_release(&a);
 	json_decref(seen);
 	buf_release(&body);
-	mem_free(addresses);
 }
+
+/* ---- their files ---- */
 
 static unsigned wants_names(void *ctx, const struct fs_tree_entry *e)
 {
@@ -163,16 +175,31 @@ static json_t *report(struct path_search *x)
 			 x->nameless > 0 ? x->nameless : 0, "partial", err || x->is_partial);
 }
 
-json_t *scrub_paths(struct steering *s, const bool damaged[GROUPS_MAX])
+json_t *scrub_paths(struct steering *s, const struct bad_blocks *groups, uint32_t count)
 {
 	struct path_search x = {s, .blocks = json_object(), .files = json_array()};
 	json_t *result;
 
-	for (uint32_t i = 0; i < GROUPS_MAX; i++)
-		if (damaged[i])
-			ask(&x, i);
+	for (const struct bad_blocks *b = groups; b < groups + count; b++) {
+		struct dec d;
+
+		x.is_partial |= b->has_other_damage || b->err;
+		x.nameless += b->count;
+		for (dec_init(&d, buf_slice(&b->keys)); dec_rest(&d).len > 0;) {
+			uint64_t data_id = cell_origin_of(dec_bytes(&d, UINT16_MAX)).data_id;
+
+			(void)count_up(x.blocks, &data_id, sizeof(data_id));
+		}
+	}
 	result = x.nameless > 0 ? report(&x) : NULL;
 	json_decref(x.blocks);
 	json_decref(x.files);
 	return result;
+}
+
+void bad_blocks_free(struct bad_blocks *groups, uint32_t count)
+{
+	for (uint32_t i = 0; i < count; i++)
+		buf_release(&groups[i].keys);
+	mem_free(groups);
 }

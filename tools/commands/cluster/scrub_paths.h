@@ -4,8 +4,20 @@
 
 #include "tools/cli/steering.h"
 
-/* Lists the files with blocks that no answering member can read, of the groups in @damaged. Prints
- * them unless the output is JSON. The caller owns the result; NULL: no such block is known. */
-json_t *scrub_paths(struct steering *s, const bool damaged[GROUPS_MAX]);
+struct bad_blocks {	 /* of a group, which no running member can read. Starts as all zero */
+	struct buf keys; /* enc_bytes */
+	uint32_t count;
+	uint32_t member; /* one that has listed them */
+	uint32_t absent; /* one that has not answered, and may be able to read them; or 0 */
+	int err;	 /* of a running one; the list is then empty */
+	bool has_other_damage;
+};
+
+void bad_blocks_find(struct steering *s, uint32_t group, struct bad_blocks *b);
+void bad_blocks_free(struct bad_blocks *groups, uint32_t count);
+
+/* Lists the files of these blocks, once in a command. Prints them unless the output is JSON. The
+ * caller owns the result; NULL: there is no block. */
+json_t *scrub_paths(struct steering *s, const struct bad_blocks *groups, uint32_t count);
 
 #endif

@@ -1,0 +1,147 @@
+#!/bin/bash
+# `scrub --give-up`: only the unreadable blocks are lost, they give EIO, and the group can be copied again.
+# shellcheck source=tests/system/lib/elastic_lib.sh
+. "$(dirname "$0")/../lib/elastic_lib.sh"
+# shellcheck source=tests/system/lib/page_lib.sh
+. "$(dirname "$0")/../lib/page_lib.sh"
+CLEANUP=fault_cleanup
+
+BAD=9 # the block of `video` that has byte 300000
+
+random_file() { head -c "$2" /dev/urandom >"$T/$1" && px put "projects/$1" -f "$T/$1"; }
+flushed() { # flushed NODE...: their engines have all data in files
+	local n
+	for n in "$@"; do
+		node_kill "$n" TERM
+		serve "$n"
+		soon all_serving
+	done
+}
+snapshot_holds() { px snapshot ls -o json | jq -e ".snapshots[0].bytes > $1"; }
+block_of() { dd if="$1" bs=32K skip="$2" count=1 status=none "${@:3}"; }
+gives_eio() { exits 1 'Input/output error' "$@"; }
+only_one_block_is_lost() { # only_one_block_is_lost MOUNT
+	local n
+	gives_eio block_of "$1/projects/video" $BAD iflag=direct
+	for n in 0 $((BAD - 1)) $((BAD + 1)); do
+		block_of "$1/projects/video" $n iflag=direct | cmp - <(block_of "$T/video" $n)
+	done
+	stored_as "$T/sound" "$1/projects/sound"
+}
+new_store() { # new_store NODES
+	clear_away
+	found "$1" 1
+	random_file video 1M
+	random_file sound 1M
+}
+
+test_a_sound_store_gives_nothing_up() {
+	exits 2 'goes with none of' px scrub --give-up --wait
+	new_store 1
+	exits 0 'no unreadable block is known' px scrub --give-up --yes
+	px access grant mount reader --make-key "$T/reader.key"
+	PAXFS_KEY_FILE=$T/reader.key exits 1 'role mount, which may not' px scrub --give-up --yes
+}
+# Whole blocks lie in cells, and short ones in blobs.
+test_the_page_gives_up_the_blocks_of_a_last_copy() {
+	endpoints
+	faulty_mount
+	random_file note 20K
+	random_file deleted 20K
+	mv "$T/note" "$T/old-note"
+	px snapshot create before
+	head -c 20K /dev/urandom | tee "$T/note" | dd of="$MNT/projects/note" bs=20K iflag=fullblock conv=notrunc,fsync
+	rm "$MNT/projects/deleted"
+	soon snapshot_holds 40000
+	flushed 1
+	flip_data 1 "$T/video" 300000
+	for name in note deleted; do flip_data 1 "$T/$name" 10000; done
+	exits 1 'paxfs scrub +--give-up' px scrub --wait -t 60
+	exits 1 '3 blocks will be lost.*nothing was changed: add --yes' px scrub --give-up </dev/null
+	type_page recover/damaged-data 'Give up unreadable blocks' '[12]' 's/scrub --wait$/& || true/'
+	grep 'of projects/note' "$T/said"
+	only_one_block_is_lost "$MNT"
+	gives_eio cat "$MNT/projects/note"
+	px get projects/note --at before | cmp - "$T/old-note"
+	exits 1 damaged px get projects/deleted --at before
+}
+test_the_loss_outlasts_a_crash_and_new_copies() {
+	endpoints
+	node_kill 1
+	serve 1
+	for n in 2 3; do join $n; done
+	px balance --replicas 3
+	soon all_on 1,2,3
+	soon px groups lead 1 2
+	only_one_block_is_lost "$MNT"
+	soon exits 0 'no damage found' px scrub --wait -t 60
+}
+test_a_released_mount_gets_eio() {
+	endpoints
+	need_releases
+	mkdir -p "$MNT2"
+	"$LEVEL6" mount "$EP" "$MNT2"
+	only_one_block_is_lost "$MNT2"
+	umount "$MNT2"
+}
+test_a_backup_names_the_files() {
+	endpoints
+	exits 1 'projects/(note|video)' px backup "$T/backup.tar"
+}
+test_only_whole_blocks_can_be_overwritten() {
+	endpoints
+	gives_eio dd if=/dev/zero of="$MNT/projects/video" bs=1 count=1 seek=300000 conv=notrunc,fsync
+	block_of "$T/video" $BAD of="$MNT/projects/video" seek=$BAD conv=notrunc,fsync
+	cp "$T/note" "$MNT/projects/note"
+	for name in video note; do stored_as "$T/$name" "$MNT/projects/$name"; done
+	type_page recover/damaged-data 'Give up unreadable blocks' 4
+	px fsck
+}
+# A queued write that the store refused would take the rest of the queue along.
+test_a_caching_mount_keeps_its_other_changes() {
+	new_store 1
+	flushed 1
+	flip_data 1 "$T/video" 300000
+	exits 1 projects/video px scrub --wait -t 60
+	px scrub --give-up --yes
+	mkdir -p "$MNT"
+	px mount "$EP" "$MNT" -o cache=fsync
+	for n in $(seq 20); do
+		echo "$n" >"$MNT/projects/other$n"
+		dd if=/dev/zero of="$MNT/projects/video" bs=1 count=1 seek=300000 conv=notrunc status=none || true
+	done
+	umount "$MNT"
+	for n in $(seq 20); do [ "$(px get "projects/other$n")" = "$n" ]; done
+	exits 1 damaged px get projects/video
+}
+test_a_copy_that_is_stuck_at_a_write_goes_on() {
+	local writer
+	new_store 1
+	faulty_mount
+	flushed 1
+	flip_data 1 "$T/video" 300000
+	dd if=/dev/zero of="$MNT/projects/video" bs=1 count=1 seek=300000 conv=notrunc,fsync &
+	writer=$!
+	soon exits 1 'waits for a sound one' px health --all
+	px scrub --give-up --yes -o json >"$T/json"
+	jq -e '.given_up == 1 and .unreadable.files == [{path: "projects/video", blocks: 1}]' "$T/json"
+	wait $writer
+	only_one_block_is_lost "$MNT"
+}
+test_three_copies_lose_a_block_together() {
+	new_store 3
+	px balance --off
+	flushed 1 2 3
+	node_kill 3 TERM
+	for n in 1 2; do flip_data $n "$T/video" 300000; done
+	exits 1 damaged px get projects/video -t 60
+	exits 1 'nothing was changed: node 3 does not answer' px scrub --give-up --yes
+	flip_data 3 "$T/video" 300000
+	serve 3
+	soon exits 0 '1 block is given up' px scrub --give-up --yes
+	soon exits 0 'no damage found' px scrub --wait -t 60
+	"$PROG/replicasame" "$EP" 60
+	faulty_mount
+	only_one_block_is_lost "$MNT"
+}
+run_tests

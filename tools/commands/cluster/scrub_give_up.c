@@ -1,0 +1,200 @@
+/* One member gives up exactly the keys that the operator was asked about. Other members then take
+ * the lost blocks from it, so that all copies stay equal. */
+#include "tools/commands/cluster/scrub_give_up.h"
+
+#include <unistd.h>
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "kv/bad_blocks_wire.h"
+#include "kv/wire.h"
+#include "tools/ask/asking.h"
+#include "tools/commands/cluster/scrub_paths.h"
+
+#define RECOVERY_NS (30 * NS_PER_S) /* a member asks for mends at least every 8 s */
+
+struct loss {
+	struct bad_blocks *groups;
+	uint32_t group_count, found, given_up;
+	uint64_t deadline_ns;
+};
+
+static uint64_t now_ns(const struct steering *s)
+{
+	return env_mono_ns(loop_env(s->session->loop));
+}
+
+static bool has_stage(const struct census *c, uint32_t group, bool (*fits)(enum kv_repair))
+{
+	const struct kv_members *m = &c->roster.groups[group].members;
+
+	for (const uint32_t *id = m->ids; id < m->ids + m->count; id++)
+		if (c->survey.of[*id] && fits(kv_report_group(c->survey.of[*id], group)->repair))
+			return true;
+	return false;
+}
+
+static bool is_damaged(enum kv_repair stage)
+{
+	return stage != KV_REPAIR_NONE;
+}
+
+static bool cannot_serve(enum kv_repair stage)
+{
+	return stage == KV_REPAIR_WAITS;
+}
+
+/* Of the groups with such blocks. */
+static uint32_t count_groups(const struct steering *s, bool (*fits)(enum kv_repair))
+{
+	const struct loss *x = s->ctx;
+	uint32_t count = 0;
+
+	for (uint32_t i = 0; i < x->group_count; i++)
+		count += x->groups[i].count > 0 && has_stage(s->census, i, fits);
+	return count;
+}
+
+static int find(struct steering *s, struct loss *x)
+{
+	for (uint32_t i = 0; i < x->group_count; i++) {
+		struct bad_blocks *b = &x->groups[i];
+
+		bad_blocks_find(s, i, b);
+		if (b->err == ERR_ACCESS || b->err == ERR_INTERRUPTED)
+			return cli_failure(s->session, b->err, &(struct msg){""});
+		if (b->err || (b->absent && b->count > 0))
+			return cli_error(CLI_FAILED,
+					 "nothing was changed: node %u does not answer, and its copy of "
+					 "group %u may have the blocks. Start that node",
+					 b->absent, i);
+		x->found += b->count;
+	}
+	return CLI_OK;
+}
+
+static int confirm(const struct steering *s, const struct loss *x)
+{
+	cli_error(CLI_OK,
+		  "warning: %u block%s will be lost for good. If a cable or controller may be at "
+		  "fault, check that first",
+		  x->found, x->found == 1 ? "" : "s");
+	if (s->agreed)
+		return CLI_OK;
+	if (!isatty(STDIN_FILENO))
+		return cli_error(CLI_FAILED, "nothing was changed: add --yes to give up these blocks");
+	return cli_confirm("Type \"yes\" to give up these blocks: ");
+}
+
+static int tell_member(struct steering *s, uint32_t group, uint32_t node, struct slice key)
+{
+	struct reach_way way = cli_way(s->session);
+	struct asking a = {way.loop, way.transport, KV_SCRUB, .wait_ns = RECOVERY_NS};
+	struct buf body = BUF_INIT;
+	int err;
+
+	buf_add_slice(&body, slice_str(KV_SCRUB_GIVE_UP));
+	enc_u64(&body, group);
+	enc_bytes(&body, key);
+	buf_must(&body);
+	a.body = buf_slice(&body);
+	asking_add(&a, kv_roster_node(&s->census->roster, node)->address);
+	err = asking_run(&a);
+	if (!err)
+		err = a.count > 0 ? a.items[0].err : ERR_UNREACHABLE;
+	asking_release(&a);
+	buf_release(&body);
+	return err;
+}
+
+/* A member is busy while it asks another one for a whole copy. */
+static int give_up(struct steering *s, struct loss *x, uint32_t group)
+{
+	const struct bad_blocks *b = &x->groups[group];
+	struct dec d;
+
+	for (dec_init(&d, buf_slice(&b->keys)); dec_rest(&d).len > 0;) {
+		struct slice key = dec_bytes(&d, UINT16_MAX);
+		uint64_t deadline_ns = now_ns(s) + RECOVERY_NS;
+		int err = tell_member(s, group, b->member, key);
+
+		while (err == ERR_BUSY && now_ns(s) < deadline_ns && fiber_sleep(50 * NS_PER_MS) == 0)
+			err = tell_member(s, group, b->member, key);
+		x->given_up += !err;
+		if (err && err != ERR_STALE)
+			return cli_error(cli_exit_code(err),
+					 "node %u cannot give up a block of group %u: %s; %u of %u are "
+					 "given up",
+					 b->member, group, err_text(err), x->given_up, x->found);
+	}
+	return CLI_OK;
+}
+
+static int look(struct steering *s, struct msg *text)
+{
+	const struct loss *x = s->ctx;
+
+	msg_add(text, "waiting for the copies to recover");
+	return count_groups(s, is_damaged) && now_ns(s) < x->deadline_ns ? STEERING_GO_ON : CLI_OK;
+}
+
+static int tell(struct steering *s, const struct loss *x, json_t *files)
+{
+	uint32_t damaged = count_groups(s, is_damaged);
+	struct msg m = {""};
+	int rc;
+
+	if (x->found == 0)
+		msg_add(&m, "no unreadable block is known; `paxfs scrub --wait` looks for them");
+	else
+		msg_add(&m, "%u block%s given up. Restore or delete the damaged files, and run `paxfs "
+			    "scrub --wait`",
+			x->given_up, x->given_up == 1 ? " is" : "s are");
+	if (damaged)
+		msg_add(&m, ". %u group%s further damage, or still recover%s: see `paxfs health`",
+			damaged, damaged == 1 ? " has" : "s have", damaged == 1 ? "s" : "");
+	rc = steering_tell(s,
+			   json_pack("{s:i, s:O*}", "given_up", (int)x->given_up, "unreadable", files),
+			   "%s", m.text);
+	return damaged ? CLI_FAILED : rc;
+}
+
+/* A copy that is stuck at a write shows its files only afterwards. */
+static int run(struct steering *s, struct loss *x)
+{
+	bool names_later = count_groups(s, cannot_serve) > 0;
+	json_t *files = names_later ? NULL : scrub_paths(s, x->groups, x->group_count);
+	int rc = x->found ? confirm(s, x) : CLI_OK;
+
+	for (uint32_t i = 0; rc == CLI_OK && i < x->group_count; i++)
+		rc = give_up(s, x, i);
+	x->deadline_ns = now_ns(s) + RECOVERY_NS;
+	if (rc == CLI_OK)
+		rc = steering_await(s, look);
+	if (names_later && x->given_up > 0)
+		files = scrub_paths(s, x->groups, x->group_count);
+	if (rc == CLI_OK)
+		rc = tell(s, x, files);
+	json_decref(files);
+	return rc;
+}
+
+int scrub_give_up(struct steering *s)
+{
+	struct loss x = {.group_count = s->census->roster.group_count};
+	struct msg m = {""};
+	int rc;
+
+	if (!census_has(s->census, KV_FEATURE_LOST_BLOCKS)) {
+		(void)kv_feature_refuse(KV_FEATURE_LOST_BLOCKS, ERR_LEVEL, &m);
+		return cli_error(CLI_FAILED, "%s", m.text);
+	}
+	x.groups = mem_must_alloc(x.group_count * sizeof(*x.groups));
+	s->ctx = &x;
+	rc = find(s, &x);
+	if (rc == CLI_OK)
+		rc = run(s, &x);
+	s->ctx = NULL;
+	bad_blocks_free(x.groups, x.group_count);
+	return rc;
+}

@@ -52,7 +52,7 @@ static void list(struct kv_node *n, const struct kv_caller *c, struct dec *d)
 	buf_release(&out);
 }
 
-/* The next round of mends flushes the engine, and lets a stuck replica go on. */
+/* The next round of mends forgets the note, and lets a stuck replica go on. */
 static void given_up(struct kv_job *job)
 {
 	struct surrender *s = job->ctx;

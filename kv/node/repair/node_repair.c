@@ -231,6 +231,12 @@ static void tend(struct node_group *g, const struct kv_time *t)
 		ask_next(g, t);
 }
 
+/* Also in a sound replica, a round must send a held vote, or settle the notes of replaced values. */
+static bool awaits_round(const struct node_group *g)
+{
+	return g->repair.mend.vote || g->repair.mend.mended > 0;
+}
+
 static void on_timer(struct env_timer *timer)
 {
 	struct kv_node *n = container_of(timer, struct kv_node, repair.timer);
@@ -244,7 +250,7 @@ static void on_timer(struct env_timer *timer)
 		note(g);
 		kv__recheck_tend(g, due && g->repair.copy.stage == COPY_ALONE &&
 					    !kv_replica_refused(g->replica, NULL));
-		due |= g->repair.mend.vote != NULL;
+		due |= awaits_round(g);
 		if (due)
 			tend(g, &t);
 		any |= due;
@@ -264,7 +270,7 @@ void kv__repair_soon(struct kv_node *n)
 	bool due = n->repair.dirty || n->repair.has_aside || n->repair.rebuild_due;
 
 	for (uint32_t i = 0; i < n->group_count; i++)
-		due |= n->list[i]->repair.noted || n->list[i]->repair.mend.vote ||
+		due |= n->list[i]->repair.noted || awaits_round(n->list[i]) ||
 		       kv_replica_damage(n->list[i]->replica, NULL);
 	if (!due || n->closed)
 		return;

@@ -28,10 +28,15 @@ only_one_block_is_lost() { # only_one_block_is_lost MOUNT
 	done
 	stored_as "$T/sound" "$1/projects/sound"
 }
+# A new node needs a moment before it has cells, and only ext4 and XFS get any.
+video_in_cells() {
+	random_file video 1M
+	[[ $(stat -fc %T "$T") != @(ext*|xfs) ]] || data_files 1 "$T/video" 300000 | grep /blocks/
+}
 new_store() { # new_store NODES
 	clear_away
 	found "$1" 1
-	random_file video 1M
+	soon video_in_cells
 	random_file sound 1M
 }
 
@@ -122,7 +127,7 @@ test_a_copy_that_is_stuck_at_a_write_goes_on() {
 	flip_data 1 "$T/video" 300000
 	dd if=/dev/zero of="$MNT/projects/video" bs=1 count=1 seek=300000 conv=notrunc,fsync &
 	writer=$!
-	soon exits 1 'waits for a sound one' px health --all
+	soon exits 2 'waits for a sound one' px health --all
 	px scrub --give-up --yes -o json >"$T/json"
 	jq -e '.given_up == 1 and .unreadable.files == [{path: "projects/video", blocks: 1}]' "$T/json"
 	wait $writer

@@ -12,6 +12,7 @@
 #include "tools/commands/cluster/scrub_paths.h"
 
 #define RECOVERY_NS (30 * NS_PER_S) /* a member asks for mends at least every 8 s */
+#define RETRY_NS    (50 * NS_PER_MS)
 
 struct loss {
 	struct bad_blocks *groups;
@@ -86,10 +87,24 @@ static int confirm(const struct steering *s, const struct loss *x)
 	return cli_confirm("Type \"yes\" to give up these blocks: ");
 }
 
-static int tell_member(struct steering *s, uint32_t group, uint32_t node, struct slice key)
+static int call(struct steering *s, uint32_t node, uint8_t type, struct slice body)
 {
 	struct reach_way way = cli_way(s->session);
-	struct asking a = {way.loop, way.transport, KV_SCRUB, .wait_ns = RECOVERY_NS};
+	struct asking a = {way.loop, way.transport, type, body, .wait_ns = RECOVERY_NS};
+	int err;
+
+	asking_add(&a, kv_roster_node(&s->census->roster, node)->address);
+	err = asking_run(&a);
+	if (!err)
+		err = a.count > 0 ? a.items[0].err : ERR_UNREACHABLE;
+	asking_release(&a);
+	return err;
+}
+
+/* A member is busy while it asks another one for a whole copy. */
+static int give_up_key(struct steering *s, uint32_t group, uint32_t node, struct slice key)
+{
+	uint64_t deadline_ns = now_ns(s) + RECOVERY_NS;
 	struct buf body = BUF_INIT;
 	int err;
 
@@ -97,37 +112,32 @@ static int tell_member(struct steering *s, uint32_t group, uint32_t node, struct
 	enc_u64(&body, group);
 	enc_bytes(&body, key);
 	buf_must(&body);
-	a.body = buf_slice(&body);
-	asking_add(&a, kv_roster_node(&s->census->roster, node)->address);
-	err = asking_run(&a);
-	if (!err)
-		err = a.count > 0 ? a.items[0].err : ERR_UNREACHABLE;
-	asking_release(&a);
+	do
+		err = call(s, node, KV_SCRUB, buf_slice(&body));
+	while (err == ERR_BUSY && now_ns(s) < deadline_ns && fiber_sleep(RETRY_NS) == 0);
 	buf_release(&body);
 	return err;
 }
 
-/* A member is busy while it asks another one for a whole copy. */
+/* No log has these changes, so only a flush makes them durable. */
 static int give_up(struct steering *s, struct loss *x, uint32_t group)
 {
 	const struct bad_blocks *b = &x->groups[group];
 	struct dec d;
+	int err = 0;
 
-	for (dec_init(&d, buf_slice(&b->keys)); dec_rest(&d).len > 0;) {
-		struct slice key = dec_bytes(&d, UINT16_MAX);
-		uint64_t deadline_ns = now_ns(s) + RECOVERY_NS;
-		int err = tell_member(s, group, b->member, key);
-
-		while (err == ERR_BUSY && now_ns(s) < deadline_ns && fiber_sleep(50 * NS_PER_MS) == 0)
-			err = tell_member(s, group, b->member, key);
+	for (dec_init(&d, buf_slice(&b->keys)); !err && dec_rest(&d).len > 0;) {
+		err = give_up_key(s, group, b->member, dec_bytes(&d, UINT16_MAX));
 		x->given_up += !err;
-		if (err && err != ERR_STALE)
-			return cli_error(cli_exit_code(err),
-					 "node %u cannot give up a block of group %u: %s; %u of %u are "
-					 "given up",
-					 b->member, group, err_text(err), x->given_up, x->found);
+		err = err == ERR_STALE ? 0 : err;
 	}
-	return CLI_OK;
+	if (!err && b->count > 0)
+		err = call(s, b->member, KV_FLUSH, (struct slice){0});
+	if (!err)
+		return CLI_OK;
+	return cli_error(cli_exit_code(err),
+			 "node %u cannot give up the blocks of group %u: %s. Run the command again",
+			 b->member, group, err_text(err));
 }
 
 static int look(struct steering *s, struct msg *text)
@@ -147,8 +157,7 @@ static int tell(struct steering *s, const struct loss *x, json_t *files)
 	if (x->found == 0)
 		msg_add(&m, "no unreadable block is known; `paxfs scrub --wait` looks for them");
 	else
-		msg_add(&m, "%u block%s given up. Restore or delete the damaged files, and run `paxfs "
-			    "scrub --wait`",
+		msg_add(&m, "%u block%s given up: restore or delete the files, and scrub again",
 			x->given_up, x->given_up == 1 ? " is" : "s are");
 	if (damaged)
 		msg_add(&m, ". %u group%s further damage, or still recover%s: see `paxfs health`",

@@ -322,6 +322,11 @@ uint32_t txn_patch_ref(struct txn_mini *m, struct slice key, uint64_t offset, st
 	return add_patch(m, key, offset, value);
 }
 
+uint32_t txn_revert(struct txn_mini *m, struct slice key)
+{
+	return add_mut(m, (struct txn_mut){.kind = TXN_REVERT, .key = copy_key(m, key)});
+}
+
 uint32_t txn_cut(struct txn_mini *m, struct slice key, uint64_t size)
 {
 	return add_mut(m, (struct txn_mut){.kind = TXN_CUT,

@@ -16,6 +16,7 @@ uint32_t txn__mut_flags(const struct txn_mut *u)
 	case TXN_DELETE:
 	case TXN_DELETE_RANGE:
 	case TXN_CUT:
+	case TXN_REVERT:
 		return PART_WRITES | PART_FREES;
 	default:
 		return PART_WRITES;
@@ -108,6 +109,7 @@ void txn__part_mut(struct buf *b, const struct txn_mut *u, uint32_t index)
 	enc_bytes(b, u->key);
 	switch (u->kind) {
 	case TXN_DELETE:
+	case TXN_REVERT:
 		break;
 	case TXN_DELETE_RANGE:
 		enc_bytes(b, u->to);
@@ -286,11 +288,12 @@ static void dec_patch(struct dec *d, struct txn_mut *u)
 static void dec_mut(struct dec *d, struct txn_mut *u, uint32_t *index)
 {
 	*u = (struct txn_mut){0};
-	u->kind = (enum txn_mut_kind)dec_u64_max(d, TXN_TOUCH);
+	u->kind = (enum txn_mut_kind)dec_u64_max(d, TXN_REVERT);
 	*index = (uint32_t)dec_u64_max(d, TXN_MUTS_MAX - 1);
 	u->key = dec_key(d);
 	switch (u->kind) {
 	case TXN_DELETE:
+	case TXN_REVERT:
 		return;
 	case TXN_DELETE_RANGE:
 		u->to = dec_key(d);

@@ -97,6 +97,8 @@ enum txn_mut_kind {
 	TXN_TOUCH,  /* an automatic time, in an 8-byte field: max(field, min(stamp, number)); but a
 		     * field beyond the group's clock has been set by hand, and gives way
 		     * (machine/README.md, "Time") */
+	TXN_REVERT, /* in a standby: the key gets back the value that the group's newest pin sees, if
+		     * any. It runs after all other mutations. Below level 7: ERR_PROTO */
 };
 
 struct txn_mut {
@@ -173,6 +175,7 @@ uint32_t txn_delete(struct txn_mini *m, struct slice key);
 uint32_t txn_delete_range(struct txn_mini *m, struct slice from, struct slice to);
 uint32_t txn_patch(struct txn_mini *m, struct slice key, uint64_t offset, struct slice value);
 uint32_t txn_patch_ref(struct txn_mini *m, struct slice key, uint64_t offset, struct slice value);
+uint32_t txn_revert(struct txn_mini *m, struct slice key);
 uint32_t txn_cut(struct txn_mini *m, struct slice key, uint64_t size);
 uint32_t txn_or(struct txn_mini *m, struct slice key, struct slice bits);
 uint32_t txn_add(struct txn_mini *m, struct slice key, struct txn_field f, int64_t n,

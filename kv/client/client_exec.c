@@ -302,7 +302,8 @@ static int try_once(struct kv_write *w, struct txn_result *r)
 static bool deletes(const struct txn_mini *m)
 {
 	for (uint32_t i = 0; i < m->mut_count; i++)
-		if (m->muts[i].kind == TXN_DELETE || m->muts[i].kind == TXN_DELETE_RANGE)
+		if (m->muts[i].kind == TXN_DELETE || m->muts[i].kind == TXN_DELETE_RANGE ||
+		    m->muts[i].kind == TXN_REVERT)
 			return true;
 	return false;
 }

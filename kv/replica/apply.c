@@ -206,6 +206,7 @@ static int run_entry(struct kv_apply *a, struct kv_job *job)
 		engine_begin(a->engine);
 	}
 	tsm_allow_marks(a->tsm, kv_has(level, KV_FEATURE_CHANGE_MARKS));
+	tsm_allow_reverts(a->tsm, kv_has(level, KV_FEATURE_REVERTS));
 	tsm_begin_entry(a->tsm, e->slot, e->clock_ns);
 	if (e->kind == PAXOS_COMMANDS)
 		err = run_commands(a, e, &job->scrub);

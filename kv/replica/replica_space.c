@@ -17,13 +17,13 @@ static void count_deletes(void *ctx, uint64_t client, const struct txn_mut *muts
 	for (uint32_t i = 0; i < count; i++) {
 		if (muts[i].kind == TXN_DELETE_RANGE)
 			*bytes += RANGE_BYTES;
-		else if (muts[i].kind == TXN_DELETE &&
+		else if ((muts[i].kind == TXN_DELETE || muts[i].kind == TXN_REVERT) &&
 			 !key_kind_is_bookkeeping(key_kind(muts[i].key)))
 			*bytes += VALUE_SIZE_MAX;
 	}
 }
 
-/* A delete copies the values that a snapshot holds; blocks it only hides. */
+/* A delete copies the values that a snapshot holds; blocks it only hides. A revert may copy one back. */
 static int admit_delete(struct kv_replica *r, struct slice command)
 {
 	uint64_t bytes = 0;

@@ -94,9 +94,10 @@ static void store_del(struct txn_store *s, enum txn_table t, struct slice key)
 	engine_del(self(s)->group, table_of(t, key), engine_key(self(s), t, key));
 }
 
-static bool store_move_block(struct txn_store *s, struct slice key, struct slice copy)
+static bool store_move_block(struct txn_store *s, struct slice key, struct slice copy, bool back)
 {
-	return engine_move_block(self(s)->group, key, engine_key(self(s), TXN_TABLE_COPIES, copy));
+	copy = engine_key(self(s), TXN_TABLE_COPIES, copy);
+	return engine_move_block(self(s)->group, back ? copy : key, back ? key : copy);
 }
 
 static void store_absent(struct txn_store *s, enum txn_table t, struct slice key)

@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "txn/machine/tsm_query.h"
+#include "txn/machine/tsm_usage.h"
 
 #define CLOCK_STEP_NS 10000u
 
@@ -80,6 +81,8 @@ static void execute(struct txh *h, int i)
 	tsm_set_time(h->tsm[i], h->now_ns);
 	txn_mem_begin(h->mem[i]);
 	tsm_allow_marks(h->tsm[i], h->marks);
+	tsm_allow_reverts(h->tsm[i], !h->bars_reverts);
+	tsm_count_volumes(h->tsm[i], h->counts);
 	tsm_begin_entry(h->tsm[i], h->slot, h->clock_ns);
 	for (unsigned k = 0; k < h->command_count; k++)
 		CHECK_OK(tsm_apply(h->tsm[i], buf_slice(&h->entry[k])));

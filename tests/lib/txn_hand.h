@@ -30,6 +30,8 @@ struct txh {
 	unsigned command_count;
 	bool owns_nothing; /* the group has lost its keys */
 	bool marks;	   /* see tsm_allow_marks */
+	bool bars_reverts; /* see tsm_allow_reverts */
+	bool counts;	   /* see tsm_count_volumes */
 	bool differs;
 	bool unaudited; /* auditing reads the store */
 };

@@ -37,9 +37,10 @@ struct txn_store {
 	/* A put of @head followed by @tail, which saves a copy of large values. May be NULL. */
 	void (*put_joined)(struct txn_store *s, enum txn_table t, struct slice key,
 			   struct slice head, struct slice tail);
-	/* Moves the block @key from DATA to the key @copy of COPIES, if that is cheaper than a get
-	 * and a put. False: nothing has changed. The caller then replaces @key. May be NULL. */
-	bool (*move_block)(struct txn_store *s, struct slice key, struct slice copy);
+	/* Moves the block @key from DATA to the key @copy of COPIES, or @back, if that is cheaper than
+	 * a get and a put. False: nothing has changed. The caller then replaces or deletes the key
+	 * that the block has left. May be NULL. */
+	bool (*move_block)(struct txn_store *s, struct slice key, struct slice copy, bool back);
 	void (*del)(struct txn_store *s, enum txn_table t, struct slice key);
 	/* Calls fn for each key of [from, to) in order until it returns false; an empty @to is "to
 	 * the end". fn must not write. */
@@ -51,7 +52,7 @@ struct txn_store {
 	/* From now on it owns the places [@from, @to), or it does not. Part of the open batch. */
 	void (*assign)(struct txn_store *s, uint32_t from, uint32_t to, bool owned);
 	bool (*owns_any)(struct txn_store *s); /* NULL: it does */
-	/* A key of DATA counts as deleted now, but stays for a pin. May be NULL. */
+	/* A key of DATA counts as deleted now, but stays for a pin; or it is back. May be NULL. */
 	void (*hidden)(struct txn_store *s, struct slice key);
 	/* Before a put: the caller knows that @key is absent, which saves a lookup. May be NULL. */
 	void (*absent)(struct txn_store *s, enum txn_table t, struct slice key);

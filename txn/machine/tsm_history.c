@@ -152,35 +152,40 @@ static int kept_value(struct tsm *t, struct slice key, struct slice kept, struct
 }
 
 struct finder {
-	uint64_t at, until; /* 0: none */
+	struct kept *found;
 	int err;
 };
 
 static bool find_first(void *ctx, struct slice key, struct slice record)
 {
 	struct finder *f = ctx;
-	struct kept k;
 
-	f->err = kept_decode(key, record, &k);
-	if (!f->err && k.written <= f->at)
-		f->until = k.until;
+	f->err = kept_decode(key, record, f->found);
+	f->found->value = (struct slice){0}; /* it ends with this call */
 	return false;
+}
+
+/* The first value of @key that was replaced after @at, except a hidden one. */
+static int copy_after(struct tsm *t, struct slice key, uint64_t at, struct kept *k)
+{
+	struct finder f = {k, ERR_NOT_FOUND};
+	struct buf from = BUF_INIT, to = BUF_INIT;
+	int err = t->cfg.store->scan(t->cfg.store, TXN_TABLE_HISTORY, kept_key(&from, key, at + 1),
+				     kept_key(&to, key, HIDDEN), find_first, &f);
+
+	buf_release(&from);
+	buf_release(&to);
+	return err ? err : f.err;
 }
 
 static int get_kept(struct tsm *t, struct slice key, struct buf *out)
 {
-	struct finder f = {.at = t->pins.at};
-	struct buf from = BUF_INIT, to = BUF_INIT;
-	int err = t->cfg.store->scan(t->cfg.store, TXN_TABLE_HISTORY, kept_key(&from, key, f.at + 1),
-				     kept_key(&to, key, HIDDEN), find_first, &f);
+	struct kept k = {0};
+	int err = copy_after(t, key, t->pins.at, &k);
 
-	if (!err)
-		err = f.err;
-	if (!err)
-		err = f.until ? kept_value(t, key, kept_key(&from, key, f.until), out) : ERR_NOT_FOUND;
-	buf_release(&from);
-	buf_release(&to);
-	return err;
+	if (err || k.written > t->pins.at)
+		return err ? err : ERR_NOT_FOUND;
+	return kept_value(t, key, kept_key(&t->pins.key, key, k.until), out);
 }
 
 int txn__data_get(struct tsm *t, struct slice key, struct buf *out)
@@ -445,7 +450,7 @@ static int copy(struct tsm *t, struct slice key, struct kept *k)
 	int err;
 
 	k->moved = is_block(key) && s->move_block &&
-		   s->move_block(s, key, kept_key(&t->pins.key, key, k->until));
+		   s->move_block(s, key, kept_key(&t->pins.key, key, k->until), false);
 	err = k->moved ? 0 : store_must_get(t, TXN_TABLE_DATA, key, &t->value);
 	if (!err)
 		kept_put(t, key, k, buf_slice(&t->value));
@@ -486,6 +491,51 @@ bool txn__history_keep(struct tsm *t, struct slice key, const struct replaced *o
 	if (err)
 		txn__fail(t, err);
 	return k.hidden;
+}
+
+/* ---- reverting ---- */
+
+static int kept_after(struct tsm *t, struct slice key, uint64_t at, struct kept *k)
+{
+	int err = copy_after(t, key, at, k);
+
+	return err == ERR_NOT_FOUND ? hider_get(t, key, k) : err;
+}
+
+/* The journal of a moving shard would miss a moved block. */
+static int put_back(struct tsm *t, struct slice key, const struct kept *k)
+{
+	struct slice kept = kept_key(&t->pins.key, key, k->until);
+	struct txn_store *s = t->cfg.store;
+	int err;
+
+	if (is_block(key) && s->move_block && !txn__is_giving(&t->moves.last) &&
+	    s->move_block(s, key, kept, true))
+		return 0;
+	err = kept_value(t, key, kept, &t->value);
+	if (!err)
+		txn__store_put(t, TXN_TABLE_DATA, key, buf_slice(&t->value));
+	return err;
+}
+
+/* Later records of the key go, too. They belong to dropped pins, and would mask its next record. */
+void txn__history_revert(struct tsm *t, struct slice key)
+{
+	const struct tsm_pins *l = &t->pins.list;
+	uint64_t at = l->count > 0 ? l->items[l->count - 1].stamp : 0;
+	struct kept k = {0};
+	int err = l->count > 0 ? kept_after(t, key, at, &k) : ERR_NOT_FOUND;
+
+	CHECK(t->in_entry);
+	if (!err && k.written <= at && at < k.until) {
+		err = k.hidden ? 0 : put_back(t, key, &k);
+		for (; !err && !t->err; err = kept_after(t, key, at, &k))
+			kept_del(t, key, &k);
+		if (t->cfg.store->hidden)
+			t->cfg.store->hidden(t->cfg.store, key);
+	}
+	if (err && err != ERR_NOT_FOUND)
+		txn__fail(t, err);
 }
 
 /* ---- moves ---- */

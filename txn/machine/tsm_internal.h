@@ -289,6 +289,7 @@ struct pins {
 	bool dirty;
 	bool short_of_space; /* in this entry */
 	uint64_t seal, writer; /* tsm_seal.c */
+	bool bars_reverts;     /* the group's level is too low */
 
 	uint64_t hold_due_ns, sweep_due_ns; /* leader; 0: not armed */
 	uint64_t step_began_ns;		    /* of a sweep; 0: no pause is owed */
@@ -731,6 +732,7 @@ struct replaced {
 /* Before a write of @key, which has no value if @old is NULL. True: the deletion is done. */
 bool txn__history_keep(struct tsm *t, struct slice key, const struct replaced *old, bool deletes,
 		       uint64_t stamp);
+void txn__history_revert(struct tsm *t, struct slice key); /* see TXN_REVERT */
 /* One step: deletes what no pin sees, and moves @cursor on. It is empty at both ends. */
 void txn__history_sweep(struct tsm *t, struct buf *cursor);
 

@@ -2,6 +2,7 @@
 #include "base/bytes.h"
 #include "base/u64.h"
 #include "txn/machine/tsm_execute_internal.h"
+#include "txn/machine/tsm_seal_internal.h"
 
 #define HEADER_SIZE 16u /* of a stored value: version be64 | timestamp be64 */
 
@@ -94,6 +95,33 @@ void txn__changes_drop(struct tsm *t)
 	CHECK(RB_EMPTY(&t->overlay));
 }
 
+static size_t live_length(struct tsm *t, struct slice key)
+{
+	struct slice value;
+	uint64_t version;
+	int err;
+
+	t->cfg.store->need = TXN_NEED_LENGTH;
+	err = txn__get(t, key, &version, &value);
+	t->cfg.store->need = TXN_NEED_ALL;
+	return err ? USAGE_ABSENT : value.len;
+}
+
+/* The old version returns, too. Only a standby can afford that, because nobody reads its live keys. */
+static void write_reverts(struct tsm *t)
+{
+	for (uint32_t i = 0; txn__is_standby(t) && i < t->part.mut_count; i++) {
+		const struct txn_mut *u = &t->part.muts[i];
+		size_t old_len;
+
+		if (u->kind != TXN_REVERT)
+			continue;
+		old_len = live_length(t, u->key);
+		txn__history_revert(t, u->key);
+		txn__usage_note(t, u->key, old_len, live_length(t, u->key));
+	}
+}
+
 /* A key's versions rise for ever, over deletions too: each is at least the stamp, and the group's
  * clock passes it. So a version never means two values. */
 void txn__changes_write(struct tsm *t, uint64_t stamp)
@@ -125,6 +153,7 @@ void txn__changes_write(struct tsm *t, uint64_t stamp)
 		txn__store_put_tail(t, TXN_TABLE_DATA, n->key, n->value);
 		txn__stamp_raise(t, version);
 	}
+	write_reverts(t);
 	txn__stamp_raise(t, stamp);
 	txn__usage_write(t);
 	txn__changes_drop(t);
@@ -266,6 +295,8 @@ int txn__mutate(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64_t
 	struct overlay_node *n;
 	int err = 0;
 
+	if (u->kind == TXN_REVERT) /* it cannot fail, so it needs no trial in the overlay */
+		return 0;
 	if (u->kind == TXN_DELETE_RANGE)
 		return delete_range(t, u, stamp, number);
 	n = working(t, u->key, replaces ? need_of_replaced(t, stamp) : TXN_NEED_ALL);

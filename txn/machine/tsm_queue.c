@@ -1,6 +1,7 @@
 /* Commands that wait for locks. They stand in line by place (slot, index) and are tried in that
  * order whenever locks are given back. */
 #include "txn/machine/tsm_internal.h"
+#include "txn/machine/tsm_query.h"
 
 struct tx *txn__tx_find(struct tsm *t, struct txn_id id)
 {
@@ -52,10 +53,20 @@ void txn__tx_free(struct tsm *t, struct tx *tx)
 	mem_free(tx);
 }
 
+void tsm_allow_reverts(struct tsm *t, bool on)
+{
+	t->pins.bars_reverts = !on;
+}
+
 bool txn__decode_part(struct tsm *t, struct slice body)
 {
 	t->part.rewritten = 0;
-	return txn__part_decode(&t->part, body) == 0;
+	if (txn__part_decode(&t->part, body) != 0)
+		return false;
+	for (uint32_t i = 0; t->pins.bars_reverts && i < t->part.mut_count; i++)
+		if (t->part.muts[i].kind == TXN_REVERT)
+			return false;
+	return true;
 }
 
 static void queue_put(struct tsm *t, const struct tx *tx)

@@ -12,6 +12,11 @@ bool txn__is_sealed(const struct tsm *t)
 	return mode_of(t) != TSM_SEAL_NONE;
 }
 
+bool txn__is_standby(const struct tsm *t)
+{
+	return mode_of(t) == TSM_SEAL_ALL;
+}
+
 /* Mounts of a demoted store can still come, go and unlock. */
 static bool changes_files(const struct part *p)
 {

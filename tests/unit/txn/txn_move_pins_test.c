@@ -97,6 +97,7 @@ struct state {
 
 static struct state live, pins[PINS];
 static uint64_t seed, last_pin;
+static bool reverts;
 
 static uint64_t pick(uint64_t n)
 {
@@ -110,11 +111,28 @@ static struct slice key_at(uint64_t i)
 	return txm_key(TXM_FROM + (uint32_t)i % 2, i % 3 ? FS_KIND_BLOCK : 'T', name);
 }
 
+/* The model reads live keys, so the group is a standby only for this call. */
+static void revert(uint64_t i)
+{
+	static uint64_t generation;
+	const struct state *newest = pins;
+
+	for (const struct state *p = pins; p < pins + PINS; p++)
+		newest = p->id > newest->id ? p : newest;
+	if (newest->id && *newest->values[i])
+		strcpy(live.values[i], newest->values[i]);
+	CHECK_OK(txm_pin_command(S, TSM_PIN_SEAL, ++generation * TSM_SEAL_MODES + TSM_SEAL_ALL,
+				 TXM_CLIENT));
+	txn_revert(&txm.m, key_at(i));
+	CHECK_OK(txm_apply(S, txm_request(S, 0, false)));
+	CHECK_OK(txm_pin_command(S, TSM_PIN_SEAL, ++generation * TSM_SEAL_MODES, 0));
+}
+
 /* The two groups drop a pin, and sweep, each in its own time. */
 static void do_something(void)
 {
 	struct state *p = &pins[pick(PINS)];
-	uint64_t i = pick(KEYS), what = pick(12);
+	uint64_t i = pick(KEYS), what = pick(reverts ? 18 : 12);
 	char *value = live.values[i];
 
 	if (what < 8) {
@@ -123,6 +141,8 @@ static void do_something(void)
 		CHECK_OK(txm_put(S, key_at(i), *value ? value : NULL));
 	} else if (what < 10) {
 		(void)txm_follow(what == 8 ? S : T, NS_PER_S);
+	} else if (what >= 12) {
+		revert(i);
 	} else if (p->id) {
 		CHECK_OK(txm_pin_command(S, TSM_PIN_DROP, p->id, 0));
 		CHECK_OK(txm_pin_command(T, TSM_PIN_DROP, p->id, 0));
@@ -175,6 +195,14 @@ static void pins_read_the_same_after_many_moves_and_leave_nothing(void)
 	CHECK_U64_EQ(kept(S), 0);
 }
 
+static void reverts_move_along_and_leave_nothing(void)
+{
+	memset(pins, 0, sizeof(pins));
+	live = pins[0];
+	reverts = S->h.marks = T->h.marks = true;
+	pins_read_the_same_after_many_moves_and_leave_nothing();
+}
+
 static void the_target_sweeps_incoming_history_only_once_it_owns_it(void)
 {
 	CHECK_OK(txm_put(S, block("a"), "old"));
@@ -198,6 +226,7 @@ static const struct check_test tests[] = {
 	TEST(a_cut_amid_the_switch_has_the_range),
 	TEST(a_held_target_neither_expects_nor_imports),
 	TEST(pins_read_the_same_after_many_moves_and_leave_nothing),
+	TEST(reverts_move_along_and_leave_nothing),
 	TEST(the_target_sweeps_incoming_history_only_once_it_owns_it),
 };
 

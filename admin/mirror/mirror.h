@@ -59,7 +59,7 @@ int mirror_abandon(struct mirror *mi, struct msg *m); /* for the writer: stores 
 int mirror_undo(struct mirror *mi, struct msg *m);
 /* The same for any snapshot @id, but the phase stays TORN. After ERR_NOSPACE, @m has the need. */
 int mirror_restore(struct mirror *mi, uint64_t id, struct msg *m);
-/* ERR_NOSPACE: mirror_restore would write @free_bytes or more. */
+/* ERR_NOSPACE: mirror_restore might write @free_bytes or more. */
 int mirror_check_space(struct mirror *mi, uint64_t id, uint64_t free_bytes, struct msg *m);
 
 /* May the connected standby follow `source`? ERR_INVAL if not. */

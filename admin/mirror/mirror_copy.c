@@ -71,6 +71,17 @@ static int fetch(struct batch *b, struct txn_result *values)
 	return err;
 }
 
+static int store(struct batch *b, struct txn_result *result)
+{
+	const struct mirror_copy *job = b->copier->job;
+	int err = txn_exec(kv_client_executor(job->standby), &b->writes, result);
+
+	if (err != ERR_PROTO || job->pass != MIRROR_REVERTS)
+		return err;
+	*job->lacks_reverts = true;
+	return 0;
+}
+
 static void batch_main(void *arg)
 {
 	struct batch *b = arg;
@@ -83,8 +94,7 @@ static void batch_main(void *arg)
 	if (!c->err)
 		fail_at(c, fetch(b, &values), c->job->want.site);
 	if (!c->err && b->counts.bytes > 0)
-		fail_at(c, txn_exec(kv_client_executor(c->job->standby), &b->writes, &result),
-			"standby");
+		fail_at(c, store(b, &result), "standby");
 	b->is_stored = !c->err;
 	b->was_slow = env_mono_ns(fiber_env()) - begin_ns > SLOW_NS;
 	txn_result_release(&result);
@@ -95,6 +105,8 @@ static void batch_add(struct batch *b, const struct kv_page_item *item)
 {
 	if (!item->exists)
 		txn_delete(&b->writes, item->key);
+	else if (b->copier->job->pass == MIRROR_REVERTS)
+		txn_revert(&b->writes, item->key);
 	else if (item->value.len == item->size)
 		txn_put(&b->writes, item->key, item->value);
 	else
@@ -116,7 +128,7 @@ static struct slice batch_fill(struct batch *b, struct dec *d, struct slice page
 		uint32_t owner = kv_layout_group_of(layout, item.key);
 
 		CHECK(owner != 0);
-		if (job->only_deletes && item.exists)
+		if (job->pass == (item.exists ? MIRROR_DELETES : MIRROR_REVERTS))
 			continue;
 		if ((group && owner != group) || b->counts.bytes >= BATCH_BYTES ||
 		    b->counts.puts + b->counts.deletes == BATCH_ITEMS)

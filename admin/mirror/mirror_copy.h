@@ -9,12 +9,19 @@ struct mirror_counts {
 	uint64_t bytes; /* of their keys and values */
 };
 
+enum mirror_pass {
+	MIRROR_ALL_KEYS,
+	MIRROR_DELETES, /* only the keys that `want` lacks */
+	MIRROR_REVERTS, /* only the others, each as a TXN_REVERT. That may leave a key different */
+};
+
 struct mirror_copy { /* all borrowed */
 	struct mirror_state have, want;
 	struct kv_client *standby;
 	struct slice from;
 	uint64_t rate; /* bytes a second; 0: no limit */
-	bool only_deletes;
+	enum mirror_pass pass;
+	bool *lacks_reverts; /* MIRROR_REVERTS sets it if a group's level is too low */
 	/* All keys below @cursor are stored. An error ends the copy. May be NULL. */
 	int (*save)(void *ctx, struct slice cursor, struct msg *m);
 	void *ctx;

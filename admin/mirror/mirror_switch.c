@@ -178,15 +178,27 @@ static int check_whole(struct mirror *mi, const struct mirror_promotion *p, stru
 		       p->at.id ? p->at.name : "the latest step");
 }
 
-/* A restore that stopped halfway would also keep the latest step from being promoted. */
+static int check_fit(struct mirror *mi, uint64_t id, struct msg *m)
+{
+	struct kv_space space;
+
+	if (mi->site.phase == MIRROR_TORN || kv_client_space(mi->standby, &space) != 0 || !space.total)
+		return 0;
+	return mirror_check_space(mi, id, space.free, m);
+}
+
+/* Below level 7, a restore that stopped halfway would also keep the latest step from being promoted. */
 static int prepare_going_back(struct mirror *mi, struct mirror_promotion *p, struct msg *m)
 {
 	struct kv_site *s = &mi->site;
-	struct kv_space space;
 	int err = kv_site_keep(mi->standby, &p->at, p->at.name, m);
 
-	if (!err && s->phase != MIRROR_TORN && kv_client_space(mi->standby, &space) == 0 && space.total)
-		err = mirror_check_space(mi, p->at.id, space.free, m);
+	if (!err)
+		err = check_fit(mi, p->at.id, m);
+	if (err == ERR_NOSPACE && mirror_is_under_way(s) && s->latest_id) {
+		err = mirror_undo(mi, m); /* half a step may hold the space */
+		err = err ? err : check_fit(mi, p->at.id, m);
+	}
 	if (!err && !s->latest_id && s->phase == MIRROR_IDLE) /* only the live keys have that state */
 		err = kv_site_commit(mi->standby, s, "before-promotion", m);
 	return err ? err : kv_site_preserve(mi->standby, s->latest_id, p->kept, m);

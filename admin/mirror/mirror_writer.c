@@ -231,7 +231,7 @@ int mirror_vouch(struct mirror *mi, struct msg *m)
 
 /* ---- undoing ---- */
 
-/* A restore writes all these keys, also those that an earlier try has restored. */
+/* A restore copies all these keys, also those that an earlier try has copied. */
 int mirror_check_space(struct mirror *mi, uint64_t id, uint64_t free_bytes, struct msg *m)
 {
 	const struct mirror_state have = {mi->standby, KV_STATE_LIVE, "standby"};
@@ -257,25 +257,30 @@ int mirror_check_space(struct mirror *mi, uint64_t id, uint64_t free_bytes, stru
 		       (bytes >> 20) + 1);
 }
 
-/* The deletions go first, because they free the space that a full standby needs for the rest. */
+/* Deletions and reverts go first, because they free space. Only the keys that still differ are copied. */
 int mirror_restore(struct mirror *mi, uint64_t id, struct msg *m)
 {
+	static const enum mirror_pass passes[] = {MIRROR_DELETES, MIRROR_REVERTS, MIRROR_ALL_KEYS};
+	struct mirror_counts counted_before = {0};
+	bool lacks_reverts = false;
 	struct mirror_copy job = {.have = {mi->standby, KV_STATE_LIVE, "standby"},
 				  .want = {mi->standby, id, "standby"},
 				  .standby = mi->standby,
-				  .only_deletes = true,
-				  .stored = &mi->step.undone};
+				  .lacks_reverts = &lacks_reverts};
 	int err = mirror_abandon(mi, m);
 
 	CHECK(id != KV_STATE_EMPTY);
-	if (!err)
+	for (size_t i = 0; !err && i < sizeof(passes) / sizeof(passes[0]); i++) {
+		job.pass = passes[i];
+		job.stored = job.pass == MIRROR_ALL_KEYS ? &counted_before : &mi->step.undone;
 		err = mirror_copy(&job, m);
-	job.only_deletes = false;
-	if (!err)
-		err = mirror_copy(&job, m);
-	if (err == ERR_NOSPACE)
-		return mirror_check_space(mi, id, 0, m);
-	return err ? err : mirror_vouch(mi, m);
+	}
+	if (err != ERR_NOSPACE)
+		return err ? err : mirror_vouch(mi, m);
+	err = mirror_check_space(mi, id, 0, m);
+	if (err == ERR_NOSPACE && lacks_reverts && id == mi->site.latest_id)
+		msg_add(m, ". After `paxfs upgrade --finish`, an undo can reuse the old blocks");
+	return err;
 }
 
 int mirror_undo(struct mirror *mi, struct msg *m)

@@ -296,6 +296,40 @@ static void find_and_mend_differences(void)
 	mirror_close(&mi);
 }
 
+/* A key that is written again counts as changed, even with the same value. */
+static bool undo_copies(struct mirror *mi)
+{
+	bool changed = false;
+
+	CHECK_OK(mirror_abandon(mi, &why));
+	CHECK_OK(mirror_undo(mi, &why));
+	CHECK_U64_EQ(mi->step.undone.puts, 3);
+	CHECK_OK(mirror_has_changed(standby, record().latest_id, &changed, &why));
+	CHECK_OK(mirror_step(mi, &why));
+	CHECK_TRUE(latest_is(&now));
+	return changed;
+}
+
+static void undo_beside_a_later_snapshot(void)
+{
+	const struct moment good = {{[0] = 4, [1] = 1, [12] = 9}};
+	const struct moment half = {{[1] = 2, [2] = 1, [12] = 14}};
+	const struct kv_snap_request later = {.name = "later", .temporary = true};
+	struct mirror mi = new_mirror();
+	struct kv_snap taken;
+
+	now = good;
+	write_changes(source, &(struct moment){{0}}, &now);
+	CHECK_OK(mirror_step(&mi, &why));
+	write_changes(mi.standby, &now, &half);
+	CHECK_FALSE(undo_copies(&mi));
+
+	write_changes(mi.standby, &now, &half);
+	CHECK_OK(kv_snap_create(mi.standby, &later, &taken, &why));
+	CHECK_TRUE(undo_copies(&mi));
+	mirror_close(&mi);
+}
+
 static void take_turns(void)
 {
 	struct mirror first = new_mirror(), second = new_mirror();
@@ -517,7 +551,7 @@ static bool mentions(const struct slice *parts, unsigned count, struct slice tex
 	return false;
 }
 
-/* Takes an image just before slot 1 gets the value 1. So the image has the newest record. */
+/* Takes an image just before slot 1 is written or reverted. So the image has the newest record. */
 static int relapsing_call(struct kv_transport *t, const char *address, uint8_t type,
 			  const struct slice *parts, unsigned count, uint64_t deadline_ns,
 			  struct buf *reply)
@@ -525,7 +559,7 @@ static int relapsing_call(struct kv_transport *t, const char *address, uint8_t t
 	bool is_watched = type == KV_EXEC && !relapse.is_over;
 
 	(void)t;
-	if (is_watched && !relapse.has_image && mentions(parts, count, value_of(1))) {
+	if (is_watched && !relapse.has_image && mentions(parts, count, KEY(1))) {
 		relapse.has_image = true;
 		copy_disk(&sites[1], false);
 	} else if (is_watched && relapse.has_image &&
@@ -548,8 +582,7 @@ static void standby_loses_writes(void)
 		now = undoes ? one : other;
 		write_changes(source, &(struct moment){{0}}, &now);
 		(void)catch_up();
-		relapse.has_image = relapse.is_over = false;
-		relapse.puts_left = round / 2;
+		relapse.is_over = true;
 		CHECK_OK(mirror_take_over(&mi, &why));
 		if (undoes) {
 			CHECK_OK(mirror_abandon(&mi, &why));
@@ -558,6 +591,8 @@ static void standby_loses_writes(void)
 			write_changes(source, &other, &one);
 		}
 		now = one;
+		relapse.has_image = relapse.is_over = false;
+		relapse.puts_left = round / 2;
 		if (mirror_step(&mi, &why) != 0)
 			mirror_fail(&mi, &why);
 		mirror_close(&mi);
@@ -656,6 +691,11 @@ static void a_repair_sends_only_what_differs(void)
 	with_two_stores(find_and_mend_differences);
 }
 
+static void an_undo_copies_only_what_it_cannot_revert(void)
+{
+	with_two_stores(undo_beside_a_later_snapshot);
+}
+
 static void a_replaced_program_waits_for_its_successor(void)
 {
 	with_two_stores(take_turns);
@@ -705,6 +745,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(no_death_shows_half_a_step),
 	CHECK_TEST(withheld_pages_arrive_and_verify_keeps_its_rate),
 	CHECK_TEST(a_repair_sends_only_what_differs),
+	CHECK_TEST(an_undo_copies_only_what_it_cannot_revert),
 	CHECK_TEST(a_replaced_program_waits_for_its_successor),
 	CHECK_TEST(a_step_outlives_its_base),
 	CHECK_TEST(an_old_image_of_the_source_passes_for_no_snapshot),

@@ -346,19 +346,14 @@ test_a_full_standby_does_not_begin_to_go_back() {
 	force b
 	at b get old1/f | cmp - "$A/old1/f"
 }
-test_a_full_standby_refuses_the_undo() {
+test_a_full_standby_undoes_half_a_step() {
 	small_standby
 	tree_of "$A" >"$T/tree"
 	scatter old 40
 	cut_a_step
 	fill_standby
-	refuses 1 'needs up to [0-9]* MiB.*stays a standby' force b
-	{ at b health; at b snapshot rm "$(latest_step)"; } >>"$T/refusal" 2>&1 || true
-	if grep -E 'snapshot rm|remove|--force' "$T/refusal"; then die 'a message leads to the last whole step'; fi
-	mirror_is b '.state == "standby"'
-	tree_of "$B/latest" | diff "$T/tree" -
+	force b
 	leave_free 400 "$T/b"
-	until_true 60 force b
 	restart b
 	tree_of "$B" | diff "$T/tree" -
 }

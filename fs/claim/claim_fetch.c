@@ -226,7 +226,7 @@ int claim__fetch_ahead(struct fs_claims *c, const struct txn_mini *m)
 	if (!err)
 		err = ahead.read_count > 0;
 	txn_mini_release(&ahead);
-	return err;
+	return err == ERR_CORRUPT ? 0 : err; /* the call itself may not need the damaged block */
 }
 
 /* ---- reading past the overlay ---- */

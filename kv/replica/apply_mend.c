@@ -3,7 +3,6 @@
 #include "base/err.h"
 #include "kv/engine/engine_patch.h"
 #include "kv/replica/store_engine.h"
-#include "txn/machine/tsm.h"
 
 int apply_mend(struct store_engine *s, uint64_t epoch, struct apply_origin rescued,
 	       struct apply_mend *m)
@@ -23,7 +22,7 @@ int apply_mend(struct store_engine *s, uint64_t epoch, struct apply_origin rescu
 	if (m->step == APPLY_MEND_FIND)
 		return engine_mend_find(g, &m->key, &m->mended);
 	if (m->step == APPLY_MEND_GIVE_UP) {
-		err = store_engine_give_up(s, buf_slice(&m->key.bytes), m->wall_ns, &m->value.bytes);
+		err = store_engine_give_up(s, buf_slice(&m->key.bytes), m->loss, &m->value.bytes);
 		return err ? err : engine_mend_give_up(g, &m->key, buf_slice(&m->value.bytes));
 	}
 	m->value.is_lost = m->key.table == TABLE_BLOCK && tsm_stored_is_lost(buf_slice(&m->value.bytes));

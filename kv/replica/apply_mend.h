@@ -3,6 +3,7 @@
 #define PAXFS_KV_APPLY_MEND_H
 
 #include "kv/engine/engine_mend.h"
+#include "txn/machine/tsm.h"
 
 struct store_engine;
 
@@ -11,15 +12,15 @@ enum apply_mend_step {
 	APPLY_MEND_GIVE, /* key, slot -> value */
 	APPLY_MEND_TAKE, /* key, value -> mended */
 	APPLY_MEND_UNSPILL, /* key -> key, mended */
-	APPLY_MEND_GIVE_UP, /* key, wall_ns */
+	APPLY_MEND_GIVE_UP, /* key, loss */
 };
 
 struct apply_mend {
 	enum apply_mend_step step;
 	struct engine_key key;
 	struct engine_value value;
+	struct tsm_loss loss;
 	uint64_t slot;	 /* of the damaged state */
-	uint64_t wall_ns;
 	uint32_t mended; /* values written so far */
 };
 

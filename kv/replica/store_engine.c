@@ -110,11 +110,12 @@ static void store_hidden(struct txn_store *s, struct slice key)
 	note_write(self(s), TXN_TABLE_DATA, key);
 }
 
-int store_engine_give_up(struct store_engine *s, struct slice key, uint64_t wall_ns, struct buf *out)
+int store_engine_give_up(struct store_engine *s, struct slice key, struct tsm_loss at,
+			 struct buf *out)
 {
 	if (key.len == 0 || key.p[0] != COPIES_PREFIX)
-		return tsm_give_up(&s->base, TXN_TABLE_DATA, key, wall_ns, out);
-	return tsm_give_up(&s->base, TXN_TABLE_COPIES, slice_of(key.p + 1, key.len - 1), wall_ns, out);
+		return tsm_give_up(&s->base, TXN_TABLE_DATA, key, at, out);
+	return tsm_give_up(&s->base, TXN_TABLE_COPIES, slice_of(key.p + 1, key.len - 1), at, out);
 }
 
 /* ---- sizes ---- */

@@ -5,7 +5,7 @@
 
 #include "kv/engine/engine.h"
 #include "kv/layout.h"
-#include "txn/machine/store.h"
+#include "txn/machine/tsm.h"
 
 /* In TABLE_STATE: count u64 | {from bytes | to bytes}*, ascending; an empty `to` is "to the end". */
 #define STORE_KEY_RANGES "kv/ranges"
@@ -38,7 +38,8 @@ void store_engine_on_write(struct store_engine *s, void (*wrote)(void *ctx, stru
 int store_engine_load(struct store_engine *s);
 
 /* As tsm_give_up, for a key of TABLE_BLOCK. */
-int store_engine_give_up(struct store_engine *s, struct slice key, uint64_t wall_ns, struct buf *out);
+int store_engine_give_up(struct store_engine *s, struct slice key, struct tsm_loss at,
+			 struct buf *out);
 
 /* As engine_estimate, with the bytes of the old values that snapshots hold: a move copies them. */
 int store_engine_estimate(struct engine_group *g, struct slice from, struct slice to,

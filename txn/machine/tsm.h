@@ -363,9 +363,13 @@ bool tsm_is_claimed(const struct tsm *t, struct slice key, struct slice to);
 /* The user's bytes in a value of TXN_TABLE_DATA; p is NULL if it is damaged or lost. */
 struct slice tsm_stored_value(struct slice stored, uint64_t *version);
 bool tsm_stored_is_lost(struct slice stored);
+struct tsm_loss { /* the end of the group's log when a block is given up */
+	uint32_t group;
+	uint64_t last_slot;
+};
 /* Makes the lost block that stands for the unreadable one at @key of DATA or COPIES. It writes
  * nothing, and needs no machine. Errors of the store. */
-int tsm_give_up(struct txn_store *s, enum txn_table table, struct slice key, uint64_t wall_ns,
+int tsm_give_up(struct txn_store *s, enum txn_table table, struct slice key, struct tsm_loss at,
 		struct buf *out);
 
 bool tsm_has_waiters(const struct tsm *t); /* for locks: parts, reads, a hold or a freeze */

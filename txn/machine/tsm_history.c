@@ -9,6 +9,7 @@
 #include "txn/machine/tsm_internal.h"
 
 #define HIDDEN	     UINT64_MAX
+#define UNDATED	     (1u << 31) /* in a record's size: see txn__stored_is_undated */
 #define KEY_TAIL     10u /* bytes behind the escaped key */
 #define RECORD_HEAD  20u
 #define MERGE_ITEMS  256u /* records that a scan at a pin looks at in one go */
@@ -20,7 +21,7 @@
 struct kept {
 	uint64_t written, until;
 	uint32_t size; /* of the key and the stored value */
-	bool hidden;
+	bool hidden, is_undated;
 	bool moved; /* COPIES has its block already */
 	struct slice value;
 };
@@ -91,7 +92,8 @@ static int kept_decode(struct slice key, struct slice record, struct kept *k)
 		return ERR_CORRUPT;
 	*k = (struct kept){.written = be64_get(record.p),
 			   .until = be64_get(record.p + 8),
-			   .size = be32_get(record.p + 16),
+			   .size = be32_get(record.p + 16) & ~UNDATED,
+			   .is_undated = be32_get(record.p + 16) & UNDATED,
 			   .hidden = be64_get(key.p + key.len - 8) == HIDDEN,
 			   .value = slice_of(record.p + RECORD_HEAD, record.len - RECORD_HEAD)};
 	return 0;
@@ -350,7 +352,8 @@ static bool show_record(void *ctx, struct slice key, struct slice record)
 	struct kept k;
 
 	s->err = kept_decode(key, record, &k);
-	return !s->err && s->fn(s->ctx, user_key(&s->key, key), k.written, k.until, record.len);
+	return !s->err &&
+	       s->fn(s->ctx, user_key(&s->key, key), k.written, k.until, k.is_undated, record.len);
 }
 
 int txn__history_scan(struct tsm *t, struct slice from, struct slice to, txn_history_fn *fn,
@@ -370,7 +373,7 @@ int txn__history_scan(struct tsm *t, struct slice from, struct slice to, txn_his
 /* ---- the stamp of an unreadable block ---- */
 
 struct dating {
-	bool is_copy;
+	bool is_copy, is_exact;
 	uint64_t written;
 	int err;
 };
@@ -382,14 +385,17 @@ static bool note_written(void *ctx, struct slice key, struct slice record)
 	struct kept k;
 
 	d->err = kept_decode(key, record, &k);
-	if (!d->err)
-		d->written = k.hidden || d->is_copy ? k.written : k.until;
-	return !d->err;
+	if (d->err)
+		return false;
+	d->written = k.hidden || d->is_copy ? k.written : k.until;
+	d->is_exact = (k.hidden || d->is_copy) && !k.is_undated;
+	return true;
 }
 
-int txn__history_written(struct txn_store *s, enum txn_table table, struct slice key, uint64_t *out)
+int txn__history_written(struct txn_store *s, enum txn_table table, struct slice key, uint64_t *out,
+			 bool *is_exact)
 {
-	struct dating d = {.is_copy = table == TXN_TABLE_COPIES, .written = STAMP_UNKNOWN};
+	struct dating d = {.is_copy = table == TXN_TABLE_COPIES, .written = 1};
 	struct buf from = BUF_INIT, to = BUF_INIT;
 	int err;
 
@@ -402,6 +408,7 @@ int txn__history_written(struct txn_store *s, enum txn_table table, struct slice
 	err = s->scan(s, TXN_TABLE_HISTORY, d.is_copy ? key : kept_key(&from, key, 0), buf_slice(&to),
 		      note_written, &d);
 	*out = d.written;
+	*is_exact = d.is_exact;
 	buf_release(&from);
 	buf_release(&to);
 	return err ? err : d.err;
@@ -416,7 +423,7 @@ static void kept_put(struct tsm *t, struct slice key, const struct kept *k, stru
 	buf_reset(&t->enc);
 	buf_add_be64(&t->enc, k->written);
 	buf_add_be64(&t->enc, k->until);
-	buf_add_be32(&t->enc, k->size);
+	buf_add_be32(&t->enc, k->size | (k->is_undated ? UNDATED : 0));
 	if (!is_block(key))
 		buf_add_slice(&t->enc, value);
 	else if (!k->hidden && !k->moved)
@@ -481,6 +488,7 @@ bool txn__history_keep(struct tsm *t, struct slice key, const struct replaced *o
 	} else if (old && txn__pins_see(t, old->written, UINT64_MAX)) {
 		CHECK(txn__pins_see(t, old->written, stamp));
 		k.written = old->written;
+		k.is_undated = old->is_undated;
 		k.size = (uint32_t)key.len + old->size;
 		k.hidden = deletes && is_block(key);
 		if (k.hidden)

@@ -65,7 +65,6 @@
 #define TSM_DELETED	 256u
 #define TSM_LAZY_NS	 (20ull * 1000 * 1000)
 #define TSM_STAMP_MAX	 (3ull << 62) /* far above any that a client can give a commit */
-#define STAMP_UNKNOWN	 1u	      /* of a lost block; all pins see it */
 #define TSM_POSITION_MAX (2 * KEY_SIZE_MAX + 16u) /* bytes: a key of HISTORY, and a little more */
 #define TSM_READ_SEQ_BIT (1ull << 63) /* sequences of reads that this machine proposed itself */
 
@@ -563,7 +562,9 @@ void txn__carry_out(struct tsm *t, uint64_t stamp);
 int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *value);
 /* As tsm_stored_value, but a lost block has a version and a length, too. */
 struct slice txn__stored_outline(struct slice stored, uint64_t *version);
-uint64_t txn__lost_version(uint64_t wall_ns); /* as a block that is lost at that time stores it */
+bool txn__stored_is_undated(struct slice stored); /* lost, and its stamp is only a lower bound */
+/* Was this entry in the log when a block was given up? @lost: what that block has as its version. */
+bool txn__precedes_loss(const struct tsm *t, uint64_t lost);
 bool txn__stored_ok(struct slice stored);
 uint64_t txn__stored_stamp(struct slice stored); /* 0 if it is damaged */
 /* The key that a reference in @value names, appended to @key (emptied first); false: no number there. */
@@ -721,13 +722,15 @@ void txn__pins_release(struct tsm *t);
  * call of @fn that has the last key it came to, and a value without bytes (p is NULL). */
 typedef bool txn_data_fn(void *ctx, struct slice key, struct slice stored);
 int txn__data_get(struct tsm *t, struct slice key, struct buf *out);
-/* The earliest stamp that the history allows for a block of DATA or COPIES; or STAMP_UNKNOWN. */
-int txn__history_written(struct txn_store *s, enum txn_table table, struct slice key, uint64_t *out);
+/* The earliest stamp that the history allows for a block of DATA or COPIES. */
+int txn__history_written(struct txn_store *s, enum txn_table table, struct slice key, uint64_t *out,
+			 bool *is_exact);
 int txn__data_scan(struct tsm *t, struct slice from, struct slice to, txn_data_fn *fn, void *ctx);
 
 struct replaced {
 	uint64_t written; /* its stamp */
 	uint32_t size;	  /* as stored */
+	bool is_undated;
 };
 /* Before a write of @key, which has no value if @old is NULL. True: the deletion is done. */
 bool txn__history_keep(struct tsm *t, struct slice key, const struct replaced *old, bool deletes,

@@ -44,7 +44,7 @@ uint32_t txn__history_place(struct slice kept);
 /* Calls @fn for each old value of the keys [@from, @to), in order, until it returns false. Pins with
  * @written <= stamp < @until see that value. @bytes have been read for it. Returns as the store does. */
 typedef bool txn_history_fn(void *ctx, struct slice key, uint64_t written, uint64_t until,
-			    size_t bytes);
+			    bool is_undated, size_t bytes);
 int txn__history_scan(struct tsm *t, struct slice from, struct slice to, txn_history_fn *fn,
 		      void *ctx);
 

@@ -54,7 +54,8 @@ static struct overlay_node *node_add(struct tsm *t, struct slice key)
 
 static struct replaced replaced_of(struct slice stored)
 {
-	return (struct replaced){txn__stored_stamp(stored), (uint32_t)stored.len};
+	return (struct replaced){txn__stored_stamp(stored), (uint32_t)stored.len,
+				 txn__stored_is_undated(stored)};
 }
 
 /* The working state of a key; NULL when the store failed. A new one has its value in t->value. */
@@ -277,15 +278,15 @@ static int delete_range(struct tsm *t, const struct txn_mut *u, uint64_t stamp, 
 	return !err && r.paused ? ERR_TOO_BIG : err;
 }
 
-/* The block stays lost while any of its bytes remain. A write that is older than the loss may have
- * been acknowledged, so its replay must not fail. */
-static void change_lost(struct tsm *t, struct overlay_node *n, const struct txn_mut *u, uint64_t stamp)
+/* The block stays lost while any of its bytes remain. A write that was logged before the loss may
+ * have been acknowledged, so its replay must not fail. */
+static void change_lost(struct tsm *t, struct overlay_node *n, const struct txn_mut *u)
 {
 	bool covers = u->kind == TXN_CUT || (u->kind == TXN_PATCH && u->value.len >= n->value.len);
 
 	if (!n->exists || (covers && u->number == 0))
 		n->lost = 0;
-	else if (u->kind != TXN_CUT && txn__lost_version(stamp) > n->lost)
+	else if (u->kind != TXN_CUT && !txn__precedes_loss(t, n->lost))
 		t->part.patches_lost = true;
 }
 
@@ -309,7 +310,7 @@ int txn__mutate(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64_t
 		return 0;
 	}
 	if (n->lost)
-		change_lost(t, n, u, stamp);
+		change_lost(t, n, u);
 	if (n->value.p != n->copy.data && buf_set(&n->copy, n->value) != 0)
 		return ERR_NOMEM;
 	if (u->kind == TXN_PATCH || u->kind == TXN_OR)

@@ -250,14 +250,14 @@ static void change_add(struct query *q, struct slice key, struct slice stored)
 }
 
 /* A copy that left out a lost block of unknown age might have a hole there. */
-static bool may_be_new(const struct query *q, struct slice key, uint64_t written)
+static bool may_be_new(const struct query *q, bool is_undated, uint64_t written)
 {
-	return written == STAMP_UNKNOWN && txn_key_is_block(key) && q->want == q->period.upto;
+	return is_undated && written <= q->want && q->want == q->period.upto;
 }
 
 /* History may take half of the effort, so that the page can use what it has found. */
 static bool note_replaced(void *ctx, struct slice key, uint64_t written, uint64_t until,
-			  size_t bytes)
+			  bool is_undated, size_t bytes)
 {
 	struct query *q = ctx;
 	bool in_older = written <= q->period.after && q->period.after < until;
@@ -274,7 +274,7 @@ static bool note_replaced(void *ctx, struct slice key, uint64_t written, uint64_
 	}
 	count_record(q, bytes);
 	q->has_old_blocks |= txn_key_is_block(key);
-	if ((in_older != in_newer || (in_newer && may_be_new(q, key, written))) &&
+	if ((in_older != in_newer || (in_newer && may_be_new(q, is_undated, written))) &&
 	    !q->last_listed && !skips(q, key_kind(key))) {
 		enc_bytes(&q->replaced, key);
 		q->last_listed = true;
@@ -305,6 +305,12 @@ static bool is_within(struct period p, struct slice stored)
 	return p.after < txn__stored_stamp(stored) && txn__stored_stamp(stored) <= p.upto;
 }
 
+static bool counts_as_created(const struct query *q, struct slice stored)
+{
+	return is_within(q->period, stored) ||
+	       may_be_new(q, txn__stored_is_undated(stored), txn__stored_stamp(stored));
+}
+
 /* Among new blocks, a scan that reads each is cheaper than one that looks each up. */
 static enum txn_need scan_need(const struct query *q)
 {
@@ -319,12 +325,12 @@ static void add_if_created(struct query *q, struct slice key, struct slice store
 	if (txn_key_is_block(key)) {
 		bool has_stamp = txn__stored_stamp(stored) > 0;
 
-		if (has_stamp ? q->has_old_blocks && is_within(q->period, stored)
+		if (has_stamp ? q->has_old_blocks && counts_as_created(q, stored)
 			      : txn__block_may_be_new(q->t, key, q->period.after))
 			stored = look_up(q, key, q->period.upto, TXN_NEED_HEADER);
 		q->births = is_within(q->period, stored) ? q->births + !has_stamp : 0;
 	}
-	if (is_within(q->period, stored) || may_be_new(q, key, txn__stored_stamp(stored)))
+	if (counts_as_created(q, stored))
 		change_add(q, key, q->want == q->period.upto ? stored : (struct slice){0});
 }
 

@@ -3,13 +3,29 @@
 #include "txn/machine/tsm_internal.h"
 
 #define HEADER_SIZE 16u	  /* of a stored value: version be64 | timestamp be64 */
-#define LOST_TAG    0xf0u /* begins a lost block. The time of its loss follows, in microseconds */
 
-_Static_assert((uint64_t)LOST_TAG << 56 > TSM_STAMP_MAX, "no version begins with the tag");
+/* In place of a version, a lost block has: tag u8 | group, 10 bits | slot, 46 bits */
+#define TAG_LOST    0xf0u
+#define TAG_UNDATED 0xf1u /* its stamp is only a lower bound */
+#define SLOT_BITS   46u
+#define SLOT_MASK   ((1ull << SLOT_BITS) - 1)
+
+_Static_assert((uint64_t)TAG_LOST << 56 > TSM_STAMP_MAX, "no version begins with a tag");
+_Static_assert(GROUPS_MAX <= 1u << (56 - SLOT_BITS), "a group fits between tag and slot");
 
 bool tsm_stored_is_lost(struct slice stored)
 {
-	return stored.p && stored.len >= HEADER_SIZE && stored.p[0] == LOST_TAG;
+	return stored.p && stored.len >= HEADER_SIZE && (stored.p[0] | 1u) == TAG_UNDATED;
+}
+
+bool txn__stored_is_undated(struct slice stored)
+{
+	return tsm_stored_is_lost(stored) && stored.p[0] == TAG_UNDATED;
+}
+
+bool txn__precedes_loss(const struct tsm *t, uint64_t lost)
+{
+	return (lost << 8 >> (8 + SLOT_BITS)) == t->cfg.group && t->slot <= (lost & SLOT_MASK);
 }
 
 struct slice txn__stored_outline(struct slice stored, uint64_t *version)
@@ -36,11 +52,6 @@ uint64_t txn__stored_stamp(struct slice stored)
 	return stored.len < HEADER_SIZE ? 0 : be64_get(stored.p + 8);
 }
 
-uint64_t txn__lost_version(uint64_t wall_ns)
-{
-	return (uint64_t)LOST_TAG << 56 | wall_ns / 1000;
-}
-
 int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *value)
 {
 	int err;
@@ -60,10 +71,11 @@ int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *v
 	return err;
 }
 
-int tsm_give_up(struct txn_store *s, enum txn_table table, struct slice key, uint64_t wall_ns,
+int tsm_give_up(struct txn_store *s, enum txn_table table, struct slice key, struct tsm_loss at,
 		struct buf *out)
 {
 	uint64_t stamp;
+	bool is_exact = true;
 	size_t len;
 	int err;
 
@@ -74,12 +86,13 @@ int tsm_give_up(struct txn_store *s, enum txn_table table, struct slice key, uin
 	err = s->get(s, table, key, out);
 	s->need = TXN_NEED_ALL;
 	if (!err && !stamp)
-		err = txn__history_written(s, table, key, &stamp);
+		err = txn__history_written(s, table, key, &stamp, &is_exact);
 	if (err || out->len < HEADER_SIZE)
 		return err ? err : ERR_CORRUPT;
 	len = out->len;
 	buf_reset(out);
-	buf_add_be64(out, txn__lost_version(wall_ns));
+	buf_add_be64(out, (uint64_t)(is_exact ? TAG_LOST : TAG_UNDATED) << 56 |
+				  (uint64_t)at.group << SLOT_BITS | (at.last_slot & SLOT_MASK));
 	buf_add_be64(out, stamp);
 	buf_resize(out, len);
 	return buf_ok(out) ? 0 : ERR_NOMEM;

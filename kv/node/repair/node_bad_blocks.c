@@ -83,6 +83,7 @@ static int give_up(struct kv_node *n, const struct kv_caller *c, struct dec *d)
 	struct node_group *g = NULL;
 	int err = find_member(n, d, &g);
 	struct slice key = dec_bytes(d, 2 * KEY_SIZE_MAX);
+	struct paxos_status log;
 	struct surrender *s;
 	struct kv_job *job;
 
@@ -92,9 +93,10 @@ static int give_up(struct kv_node *n, const struct kv_caller *c, struct dec *d)
 		return ERR_LEVEL;
 	if (!copy_may_mend(kv__copy(g)) || n->job_calls >= KV_JOB_CALLS_MAX)
 		return ERR_BUSY;
+	kv_replica_status(g->replica, env_mono_ns(n->env), &log);
 	s = mem_must_alloc(sizeof(*s));
 	*s = (struct surrender){g, *c, {APPLY_MEND_GIVE_UP, {TABLE_BLOCK, BUF_INIT},
-					.wall_ns = env_wall_ns(n->env)}};
+					.loss = {g->id, log.last}}};
 	buf_add_slice(&s->mend.key.bytes, key);
 	buf_must(&s->mend.key.bytes);
 	n->job_calls++;

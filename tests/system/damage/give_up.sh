@@ -115,6 +115,8 @@ test_a_caching_mount_keeps_its_other_changes() {
 		echo "$n" >"$MNT/projects/other$n"
 		dd if=/dev/zero of="$MNT/projects/video" bs=1 count=1 seek=300000 conv=notrunc status=none || true
 	done
+	cmp -n 100 "$T/video" "$MNT/projects/video" # so that the next write is not blind
+	dd if=/dev/zero of="$MNT/projects/video" bs=1 count=1 seek=$(((BAD - 1) << 15)) conv=notrunc,fsync
 	umount "$MNT"
 	for n in $(seq 20); do [ "$(px get "projects/other$n")" = "$n" ]; done
 	exits 1 damaged px get projects/video

@@ -12,7 +12,8 @@ static struct slice block(const char *name)
 	return txm_key(1, FS_KIND_BLOCK, name);
 }
 
-static void lose_at(enum txn_table table, struct slice key, enum place_of_bytes place, uint64_t ns)
+static void lose_at(enum txn_table table, struct slice key, enum place_of_bytes place,
+		    uint64_t last_slot)
 {
 	struct buf value = BUF_INIT;
 
@@ -20,7 +21,7 @@ static void lose_at(enum txn_table table, struct slice key, enum place_of_bytes 
 		struct txn_store *s = txn_mem_store(S->h.mem[i]);
 
 		txn_mem_fail_nth(S->h.mem[i], place == IN_BLOB, ERR_CORRUPT);
-		CHECK_OK(tsm_give_up(s, table, key, ns, &value));
+		CHECK_OK(tsm_give_up(s, table, key, (struct tsm_loss){S->h.cfg.group, last_slot}, &value));
 		txn_mem_begin(S->h.mem[i]);
 		s->put(s, table, key, buf_slice(&value));
 		txn_mem_commit(S->h.mem[i]);
@@ -30,8 +31,7 @@ static void lose_at(enum txn_table table, struct slice key, enum place_of_bytes 
 
 static void lose(const char *name, enum place_of_bytes place)
 {
-	lose_at(TXN_TABLE_DATA, block(name), place, S->h.clock_ns);
-	S->h.clock_ns += NS_PER_S;
+	lose_at(TXN_TABLE_DATA, block(name), place, S->h.slot);
 }
 
 static void check_lost(struct txm_group *g, uint64_t pin, const char *name)
@@ -56,7 +56,6 @@ static void setup(void)
 {
 	txm_setup();
 	S->h.marks = true;
-	S->h.clock_ns += NS_PER_S;
 	CHECK_OK(txm_put(S, block("a"), "first"));
 	CHECK_OK(txm_put(S, block("b"), "second"));
 }
@@ -86,12 +85,14 @@ static void a_failed_condition_shows_no_bytes(void)
 
 static void it_moves_with_its_shard(void)
 {
-	lose("a", IN_BLOB);
+	lose_at(TXN_TABLE_DATA, block("a"), IN_BLOB, S->h.slot + 1000);
 	txm_begin();
 	txm_give();
 	txm_finish();
 	check_lost(T, 0, "a");
 	txm_check_value(T, 0, block("b"), "second");
+	txn_patch(&txm.m, block("a"), 1, slice_str("x"));
+	CHECK_ERR(txm_apply(T, txm_request(T, 0, false)), ERR_CORRUPT);
 }
 
 /* ---- writes ---- */
@@ -113,11 +114,12 @@ static void only_a_write_of_all_its_bytes_revives_it(void)
 
 static void the_replay_of_an_earlier_write_succeeds(void)
 {
-	lose_at(TXN_TABLE_DATA, block("a"), IN_CELL, S->h.clock_ns + 60 * NS_PER_S);
+	lose_at(TXN_TABLE_DATA, block("a"), IN_CELL, S->h.slot + 1);
 	txn_put(&txm.m, block("b"), slice_str("together"));
 	CHECK_OK(patch("a", 1, "x"));
 	check_lost(S, 0, "a");
 	txm_check_value(S, 0, block("b"), "together");
+	CHECK_ERR(patch("a", 1, "x"), ERR_CORRUPT);
 }
 
 static void a_prepared_write_commits(void)
@@ -174,13 +176,13 @@ static void a_copy_of_a_snapshot_can_be_lost(void)
 	txm_pin(1, false);
 	CHECK_OK(txm_put(S, block("a"), "later"));
 	CHECK_OK(s->scan(s, TXN_TABLE_COPIES, (struct slice){0}, (struct slice){0}, take_key, &key));
-	lose_at(TXN_TABLE_COPIES, buf_slice(&key), IN_BLOB, S->h.clock_ns);
+	lose_at(TXN_TABLE_COPIES, buf_slice(&key), IN_BLOB, S->h.slot);
 	check_lost(S, 1, "a");
 	txm_check_value(S, 0, block("a"), "later");
 	buf_release(&key);
 }
 
-/* Returns how many there are. Each must have a size, but no bytes. */
+/* Returns how many there are. Each must have a size, but no bytes of a lost block. */
 static uint32_t changes(uint64_t have, uint64_t want)
 {
 	const struct tsm_query q = {.have = have, .want = want, .effort = TSM_QUERY_EFFORT_MAX,
@@ -197,7 +199,8 @@ static uint32_t changes(uint64_t have, uint64_t want)
 	for (uint32_t i = 0; i < page.count; i++) {
 		struct tsm_query_item item = tsm_query_item_decode(&page.items);
 
-		CHECK_TRUE(item.exists && item.size > 0 && item.value.len == 0);
+		CHECK_TRUE(item.exists && item.size > 0);
+		CHECK_TRUE(item.value.len == 0 || item.value.p[0] != 0);
 	}
 	return page.count;
 }
@@ -205,14 +208,32 @@ static uint32_t changes(uint64_t have, uint64_t want)
 static void a_block_of_unknown_age_counts_as_new(void)
 {
 	txm_pin(1, false);
-	CHECK_OK(txm_put(S, block("c"), "third"));
+	CHECK_OK(txm_put(S, block("b"), NULL));
 	txm_pin(2, false);
+	CHECK_OK(txm_put(S, block("b"), "again"));
+	CHECK_OK(txm_put(S, block("c"), "third"));
+	txm_pin(3, false);
 	lose("a", IN_CELL);
+	lose("b", IN_BLOB);
 	lose("c", IN_BLOB);
-	CHECK_INT_EQ(changes(1, 2), 1);
-	CHECK_INT_EQ(changes(2, 1), 0); /* an undo would make a hole of it */
-	CHECK_OK(txm_put(S, block("c"), "restored"));
-	CHECK_INT_EQ(changes(1, 2), 1);
+	CHECK_INT_EQ(changes(2, 3), 2);
+	CHECK_INT_EQ(changes(3, 2), 0); /* an undo would make holes of them */
+	CHECK_OK(txm_put(S, block("b"), "restored"));
+	CHECK_OK(txm_put(S, block("c"), NULL));
+	CHECK_INT_EQ(changes(2, 3), 2);
+}
+
+/* After a row of new blocks, the scan sees the header of the hidden one. */
+static void a_deleted_block_is_not_new(void)
+{
+	txm_pin(1, false);
+	lose("b", IN_BLOB);
+	CHECK_OK(txm_put(S, block("b"), NULL));
+	txm_pin(2, false);
+	for (char name[] = "a0"; name[1] < '8'; name[1]++)
+		CHECK_OK(txm_put(S, block(name), "new"));
+	txm_pin(3, false);
+	CHECK_INT_EQ(changes(2, 3), 8);
 }
 
 #define TEST(fn) CHECK_TEST_WITH(setup, txm_teardown, fn)
@@ -227,6 +248,7 @@ static const struct check_test tests[] = {
 	TEST(a_hidden_block_stays_hidden),
 	TEST(a_copy_of_a_snapshot_can_be_lost),
 	TEST(a_block_of_unknown_age_counts_as_new),
+	TEST(a_deleted_block_is_not_new),
 };
 
 CHECK_MAIN(tests)

@@ -538,9 +538,11 @@ static void compare_two(void)
 	CHECK_STR_EQ(got.text, text);
 }
 
-static bool check_needed(void *ctx, struct slice key, uint64_t written, uint64_t until, size_t bytes)
+static bool check_needed(void *ctx, struct slice key, uint64_t written, uint64_t until,
+			 bool is_undated, size_t bytes)
 {
 	(void)key;
+	(void)is_undated;
 	(void)bytes;
 	CHECK_TRUE(txn__pins_see(ctx, written, until));
 	return true;

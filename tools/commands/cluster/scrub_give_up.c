@@ -87,6 +87,24 @@ static int confirm(const struct steering *s, const struct loss *x)
 	return cli_confirm("Type \"yes\" to give up these blocks: ");
 }
 
+/* While the operator thought it over, a member may have gone, or got its cable back. */
+static int find_again(struct steering *s, const struct loss *x)
+{
+	struct loss now = {.groups = mem_must_alloc(x->group_count * sizeof(*x->groups)),
+			   .group_count = x->group_count};
+	int rc = census_refresh(s->census) == 0
+			 ? find(s, &now)
+			 : cli_error(CLI_UNREACHABLE, "nothing was changed: no node answers");
+
+	for (uint32_t i = 0; rc == CLI_OK && i < x->group_count; i++)
+		if (!slice_eq(buf_slice(&now.groups[i].keys), buf_slice(&x->groups[i].keys)))
+			rc = cli_error(CLI_FAILED,
+				       "nothing was changed: group %u has other unreadable blocks now. "
+				       "Run the command again", i);
+	bad_blocks_free(now.groups, now.group_count);
+	return rc;
+}
+
 static int call(struct steering *s, uint32_t node, uint8_t type, struct slice body)
 {
 	struct reach_way way = cli_way(s->session);
@@ -175,6 +193,8 @@ static int run(struct steering *s, struct loss *x)
 	json_t *files = names_later ? NULL : scrub_paths(s, x->groups, x->group_count);
 	int rc = x->found ? confirm(s, x) : CLI_OK;
 
+	if (rc == CLI_OK && x->found)
+		rc = find_again(s, x);
 	for (uint32_t i = 0; rc == CLI_OK && i < x->group_count; i++)
 		rc = give_up(s, x, i);
 	x->deadline_ns = now_ns(s) + RECOVERY_NS;

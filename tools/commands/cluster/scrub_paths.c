@@ -54,7 +54,8 @@ static void take_keys(struct bad_blocks *b, struct slice answer, json_t *seen, u
 
 void bad_blocks_find(struct steering *s, uint32_t group, struct bad_blocks *b)
 {
-	const struct kv_members *m = &s->census->roster.groups[group].members;
+	const struct kv_roster_group *g = &s->census->roster.groups[group];
+	const struct kv_members *m = &g->members;
 	struct reach_way way = cli_way(s->session);
 	struct asking a = {way.loop, way.transport, KV_SCRUB, .wait_ns = way.wait_ns};
 	uint32_t ids[GROUP_REPLICAS_MAX], asked = 0, copies = 0;
@@ -73,6 +74,9 @@ void bad_blocks_find(struct steering *s, uint32_t group, struct bad_blocks *b)
 		asking_add(&a, kv_roster_node(&s->census->roster, *id)->address);
 		ids[asked++] = *id;
 	}
+	for (uint32_t i = 0; i < g->target.count; i++) /* a running one has been asked for mends */
+		if (!s->census->survey.of[g->target.ids[i]])
+			b->absent = g->target.ids[i];
 	(void)asking_run(&a); /* each item has its error */
 	for (uint32_t i = 0; i < a.count && i < asked; i++)
 		copies += a.items[i].err != ERR_NO_GROUP;

@@ -8,7 +8,7 @@ struct bad_blocks {	 /* of a group, which no running member can read. Starts as 
 	struct buf keys; /* enc_bytes */
 	uint32_t count;
 	uint32_t member; /* one that has listed them */
-	uint32_t absent; /* one that has not answered, and may be able to read them; or 0 */
+	uint32_t absent; /* a silent member or learner, which may be able to read them; or 0 */
 	int err;	 /* of a running one; the list is then empty */
 	bool has_other_damage;
 };

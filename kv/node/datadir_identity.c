@@ -30,7 +30,7 @@ int datadir__identity_read_file(struct datadir *d, const char *name, uint32_t no
 		else if (d->node == 0 && node != DATADIR_NODE_LATER)
 			err = msg_set(m, ERR_IDENTITY,
 				      "%s has not joined yet: start it with --join and without --id, or "
-				      "empty it", d->path);
+				      "use an empty directory", d->path);
 		else if (node && node != DATADIR_NODE_LATER && node != d->node)
 			err = msg_set(m, ERR_IDENTITY,
 				      "%s is the data directory of node %u, not of node %u",

@@ -192,7 +192,7 @@ static int start_group(struct node_group *g, struct msg *m)
 	if (err)
 		return msg_set(m, err,
 			       "group %u: log entries are missing after the last one that the engine "
-			       "has applied; empty the directory and start a new node with --join",
+			       "has applied",
 			       g->id);
 	kv_replica_status(g->replica, t.mono_ns, &s);
 	g->scrub.replayed = blank ? s.last : 0;

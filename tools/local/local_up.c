@@ -233,7 +233,7 @@ static void drop_node(struct local_store *s, uint32_t at)
 	if (err)
 		cli_error(0, "node %u: %s", id, m.text);
 	else
-		printf("node %u has left the store: you may delete %s/n%u\n", id, s->data, id);
+		printf("node %u has left the store; its files stay in %s/n%u\n", id, s->data, id);
 }
 
 static void follow_roster(struct cli_session *cs, struct local_store *s)

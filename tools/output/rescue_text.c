@@ -189,7 +189,8 @@ void rescue_print_next_steps(const struct kv_rescue *r)
 	       closed ? " --token-file NAME.token" : "");
 	if (closed)
 		puts("     Or run the node as a service: `paxfs join --token-file NAME.token`.");
-	puts("  3. If the dead nodes still have their data, wipe them before they boot.");
+	puts("  3. If the dead nodes still have their files, move these aside before they boot.\n"
+	     "     Only they have the lost changes.");
 	print_access_step(r, address);
 }
 

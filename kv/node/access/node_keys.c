@@ -228,8 +228,8 @@ static int load_keys(struct kv_node *n, struct msg *m)
 	if ((lost || !err) && has_missed_rotation(n))
 		return msg_set(m, ERR_IDENTITY,
 			       "the cluster has changed its key without this node, or the token names "
-			       "another cluster key: check the token, or empty %s and join with a new "
-			       "one", n->dir.path);
+			       "another cluster key: check the token, or move the files of %s aside "
+			       "and join with a new one", n->dir.path);
 	if (n->cfg.token && take_token(n, n->cfg.token, m) != 0)
 		return ERR_IO;
 	if (n->cfg.never_open && !is_closed(n) && !g->token.secret)

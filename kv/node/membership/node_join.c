@@ -234,7 +234,8 @@ static void explain_door(const struct kv_node *n, struct msg *m)
 	if (n->gate.stance.door == KV_DOOR_CLOSED && n->gate.keys.cluster_secret)
 		msg_set(m, 0,
 			"the cluster has forgotten node %u, or revoked its key, or rotated the "
-			"cluster's key without it: stop it, or empty %s and join with a new token",
+			"cluster's key without it: stop it, or move the files of %s aside and join "
+			"with a new token",
 			n->cfg.id, n->dir.path);
 	else
 		msg_set(m, 0,
@@ -524,8 +525,8 @@ void kv__join_start(struct kv_node *n)
 
 	if (self && self->state == KV_NODE_GONE && !n->membership.told_gone) {
 		n->membership.told_gone = true;
-		log_error("the cluster has forgotten node %u: stop it, or empty %s and start it with "
-			  "--join", n->cfg.id, n->dir.path);
+		log_error("the cluster has forgotten node %u: stop it, or move the files of %s aside "
+			  "and start it with --join", n->cfg.id, n->dir.path);
 	}
 	if (!n->membership.joining && has_work(n))
 		n->membership.joining = fiber_start(loop_fibers(n->loop), join_main, n) == 0;

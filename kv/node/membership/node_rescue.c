@@ -149,7 +149,7 @@ uint64_t kv__rescue_meet(struct kv_node *n, struct slice roster)
 	if (memcmp(r.cluster, n->roster.cluster, sizeof(r.cluster)) == 0 &&
 	    token != n->rescue.halt.token && number > KV_CLUSTER_NUMBER(n->roster.version) &&
 	    number >= n->rescue.halt.number)
-		kv__fence(n, "a rescue has given this node up; empty its directory and use --join");
+		kv__fence(n, "a rescue has given this node up; move its files aside, and use --join");
 	kv_roster_release(&r);
 	return token;
 }

@@ -280,7 +280,7 @@ static int try_key(struct cli_session *session, void *ctx)
 	session->told_refusal = true;
 	return cli_error(CLI_FAILED,
 			 "the store has forgotten the node in %s, or revoked its key: stop %s, "
-			 "empty that directory, and join again",
+			 "move the files of that directory aside, and join again",
 			 s->node.dir, s->node.unit);
 }
 

@@ -151,6 +151,19 @@ int steering_await(struct steering *s, steering_look_fn *look)
 	return rc == CLI_OK ? rc : cli_error(rc, "%s", text.text);
 }
 
+bool steering_has_kept_copy(const struct census *c, uint32_t node, struct msg *why)
+{
+	for (uint32_t i = 0; node < NODES_MAX && i < c->roster.group_count; i++) {
+		if (kv_is_kept(&c->survey, &c->roster, i, node)) {
+			msg_set(why, 0,
+				"the copy of group %u on node %u differs, and may be the only right one",
+				i, node);
+			return true;
+		}
+	}
+	return false;
+}
+
 /* A former member's kept copy counts, too: the operator is about to give up that disk. */
 static bool awaits_decision(const struct census *c, uint32_t node, struct msg *text)
 {

@@ -36,6 +36,8 @@ bool steering_parse_ids(const char *list, uint32_t max, uint32_t *ids, uint32_t 
 /* Before copies are deleted: prints @warning, and asks at a terminal. */
 int steering_warn(const struct steering *s, const struct msg *warning);
 int steering_ask(struct steering *s); /* until the roster has s->request */
+/* Is the node known to have a kept copy? If so, @why names it. */
+bool steering_has_kept_copy(const struct census *c, uint32_t node, struct msg *why);
 
 /* Refreshes the census until @look returns an exit code. Its @text is the progress, or the failure. */
 typedef int steering_look_fn(struct steering *s, struct msg *text);

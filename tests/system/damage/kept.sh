@@ -96,6 +96,34 @@ test_fewer_replicas_wait_for_the_choice() {
 	is_whole 1
 	soon none_is_kept
 }
+# As on a server of `paxfs join`, but systemctl does nothing.
+leave_as_node_3() { # leave_as_node_3 OPTION...
+	PATH=/etc/bin:$PATH unshare -m bash -ec "for dir in /etc /run; do mount -t tmpfs paxfs-test \$dir; done
+		mkdir -p /run/systemd/system /etc/{bin,systemd/system/paxfs-node@7403.service.d}
+		ln -s /bin/true /etc/bin/systemctl
+		echo paxfs:x:0:0::/:/bin/false >/etc/passwd
+		echo -e '\nExecStart=paxfs node --listen $(at 3) --data $T/data/n3' >/etc/systemd/system/paxfs-node@7403.service.d/setup.conf
+		timeout 120 $PAXFS leave $*"
+}
+test_no_advice_deletes_its_directory() {
+	outvote
+	join 4
+	node_kill 3
+	soon is_kept
+	exits 1 'node 3 differs.*systemctl start.*--force without --delete-data' leave_as_node_3 --delete-data
+	exits 3 'give up all its copies' px groups discard 1 3 --yes
+	exits 0 "keep that node's directory" px nodes replace 3
+	soon all_on '1, 2, 4'
+	serve 3
+	soon is_kept
+	exits 1 'node 3 differs.*keep its directory' px nodes forget 3
+	node_kill 3
+	soon exits 0 'is forgotten $' px nodes forget 3
+	for n in 1 2 4; do node_kill $n; done
+	serve 3
+	px rescue --dead 1,2,4 --empty 0 --yes
+	[ "$(px get key)" = value ]
+}
 test_both_choices_of_the_manual() {
 	for steps in '[1235]' '[1245]'; do
 		outvote

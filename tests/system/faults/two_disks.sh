@@ -284,11 +284,27 @@ test_a_successor_takes_a_new_hard_disk() {
 	says 3 "$(readlink "$T/data/n3/replaced/blocks") has the block files of an earlier node"
 	[ "$(used_mib "$T/data/n3/replaced/blocks/")" -ge 24 ]
 	soon all_on 1,2,5
+	soon px scrub --wait -t 120
+	rm -r "$(readlink "$T/data/n3/replaced/blocks")"
 	flushed
 	umount "$MNT"
 	for n in 1 2; do node_kill $n; done
 	px rescue --dead 1,2,3,4 --yes
 	faulty_mount
+	nothing_lost
+}
+test_the_block_files_of_a_dead_ssd_go_after_a_scrub() {
+	store_on 3 8000 300
+	put_many old 24
+	node_kill 3
+	rm -r "$T"/data/n3/*
+	px scrub --wait -t 120 -o json >"$T/json" || true
+	jq -en 'input | [.findings[].node] | unique == [3]' "$T/json"
+	rm -r "$T"/hdd3/paxfs-*
+	invite 3
+	start 3 --token-file "$T/token.3" --blocks "$T/hdd3"
+	soon all_on 1,2,4
+	soon px groups lead 1 4
 	nothing_lost
 }
 test_a_scrub_reads_past_a_journal() { # with data=journal, ext4 ignores O_DIRECT
@@ -489,7 +505,10 @@ test_setup_and_leave() {
 		[ "$(machine 'grep -ho "/srv/hdd.*" /etc/systemd/system/*.d/*' | xargs)" = "$disk $disk $disk" ]
 	done
 	machine "rm -r /srv/hdd/{new,*.moved}; $setup; paxfs get -e $(at 0) file | cmp - $T/pool"
-	exits 0 'kept /srv/hdd' machine 'paxfs leave --force; touch /srv/data/paxfs-left'
+	exits 1 'first use --force without --delete-data' machine "$leave"
+	exits 0 'kept /srv/hdd' machine 'paxfs leave --force'
+	machine "$setup --blocks /srv/hdd; paxfs get -e $(at 0) file | cmp - $T/pool"
+	machine 'paxfs leave --force; touch /srv/data/paxfs-left'
 	exits 1 'chown [0-9]* /srv/bin/. *$' machine 'paxfs node --data /srv/data --listen 127.0.0.1 --blocks /srv/bin'
 	machine 'cp -a /srv/data /srv/copy; cp -a /srv/first.starts /srv/copy/blocks.starts'
 	exits 0 'a newer copy' machine 'paxfs leave --data /srv/copy --delete-data'

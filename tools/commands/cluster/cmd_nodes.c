@@ -163,13 +163,35 @@ static bool lacks_space(const struct steering *s, struct msg *why)
 	       kv_plan_count_unfit(&s->census->roster, &s->census->survey, s->request.node, why) > 0;
 }
 
+/* Once its group has replaced a silent node, nobody knows of that node's kept copy any more. */
+static int check_kept_copy(const struct steering *s)
+{
+	uint32_t id = s->request.node;
+	struct msg why;
+
+	if (!steering_has_kept_copy(s->census, id, &why))
+		return CLI_OK;
+	if (s->request.op == KV_STEER_FORGET && s->census->survey.of[id])
+		return cli_error(CLI_FAILED,
+				 "%s: first see `paxfs health`, or stop the node and keep its directory",
+				 why.text);
+	if (s->request.op == KV_STEER_REPLACE)
+		cli_error(CLI_OK, "warning: %s: keep that node's directory", why.text);
+	return CLI_OK;
+}
+
 static int change(struct steering *s)
 {
 	uint32_t id = s->request.node;
-	int rc = steering_ask(s);
+	const struct kv_roster_node *before = kv_roster_node(&s->census->roster, id);
+	/* The directory of a node that was given up may hold lost changes, or a successor. */
+	bool was_drained = before && before->state == KV_NODE_DRAINING;
+	int rc = check_kept_copy(s);
 	struct msg unfit;
 	json_t *node;
 
+	if (rc == CLI_OK)
+		rc = steering_ask(s);
 	if (rc == CLI_OK && s->waits)
 		rc = steering_await(s, steering_look_empty);
 	else if (rc == CLI_OK && lacks_space(s, &unfit))
@@ -186,7 +208,8 @@ static int change(struct steering *s)
 	if (s->request.op == KV_STEER_RESUME)
 		return steering_tell(s, node, "node %u is active", id);
 	if (s->request.op == KV_STEER_FORGET)
-		return steering_tell(s, node, "node %u is forgotten: you may delete its directory", id);
+		return steering_tell(s, node, "node %u is forgotten%s", id,
+				     was_drained ? ": you may delete its directory" : "");
 	return steering_tell(s, node,
 			     "the replicas of node %u move away; --wait shows the progress", id);
 }

@@ -100,6 +100,7 @@ static int drain(struct leave *l)
 	const struct kv_roster_node *n = kv_roster_node(&s->census->roster, id);
 	const struct kv_report *report = s->census->survey.of[id];
 	bool serves = report && !report->fenced, leaving[NODES_MAX] = {false};
+	struct msg kept;
 	int rc;
 
 	if (n && n->state == KV_NODE_GONE)
@@ -110,6 +111,9 @@ static int drain(struct leave *l)
 				 "node %u does not answer, and the others cannot replace it: run "
 				 "`systemctl start %s`",
 				 id, l->service.unit);
+	if (!serves && steering_has_kept_copy(s->census, id, &kept)) /* a drain would wait for it */
+		return cli_error(CLI_FAILED, "%s: run `systemctl start %s`, and see `paxfs health`",
+				 kept.text, l->service.unit);
 	s->request =
 		(struct kv_steer){.op = serves ? KV_STEER_DRAIN : KV_STEER_REPLACE, .node = id};
 	rc = steering_ask(s);
@@ -169,8 +173,11 @@ static int leave_store(struct leave *l)
 	if (l->harm.text[0])
 		cli_error(0, "%s", l->harm.text);
 	if (!l->forced)
-		return cli_error(rc, "the service stays; --force removes it without a drain, and "
-				     "the store loses this node's copies");
+		return cli_error(rc,
+				 "the service stays; --force removes it without a drain, and the store "
+				 "loses this node's copies%s",
+				 l->deletes ? ". They may be the last ones: first use --force without "
+					      "--delete-data" : "");
 	fputs("leaving without a drain. If `paxfs nodes` still lists this node, an admin removes "
 	      "it\n"
 	      "with `paxfs nodes replace ID --wait` and `paxfs nodes forget ID`\n",

@@ -89,8 +89,10 @@ static int verify(struct cli_session *s, struct comparison *c)
 		return cli_failure(s, err, &m);
 	rc = print(c, differs);
 	if (differs && !c->args->repair)
-		return cli_error(CLI_FAILED, "the sites differ: run `paxfs scrub` at both, and then "
-					     "`paxfs mirror verify --repair`");
+		return cli_error(CLI_FAILED,
+				 "the sites differ, and either may be right: run `paxfs mirror keep "
+				 "latest NAME` here, `paxfs scrub` at both, and then `paxfs mirror "
+				 "verify --repair`");
 	return rc;
 }
 

@@ -91,7 +91,8 @@ static bool judge_down(const struct health_facts *f, const struct kv_node_status
 	}
 	msg_add(&text, ": free space outside the store, delete files in it, or enlarge the disk");
 	if (count == 0 && is_behind)
-		msg_add(&text, "; if it stays behind, replace the node with an empty one");
+		msg_add(&text, "; if it stays behind, replace the node with an empty one, once "
+			       "`paxfs scrub --wait` finds the other nodes' copies sound");
 	find(h, count > 0, fuller_disk(f, s), "full", text.text);
 	return true;
 }

@@ -53,7 +53,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B free"
           description: >-
-            Run `paxfs health`. Delete files or snapshots, enlarge the disk, or add nodes.
+            Run `paxfs health`: it names the snapshots that may go. Delete files, enlarge the disk, or add nodes.
             See docs/recover/full-disk.md
 
       - alert: PaxfsDiskFull

@@ -198,6 +198,22 @@ second_write_has_begun() { # reads the progress of a commit on the channel
 	done
 	die "the commit ended before its second write was seen"
 }
+test_a_member_that_stays_behind_is_replaced() {
+	new_store 1 tmpfs:700 tmpfs:800 tmpfs:360
+	node_kill 3
+	put_many missed 288
+	serve 3
+	soon holds health 'any(.findings[]; .text | test("replace the node with an empty one, once"))'
+	px scrub --wait -t 120 -o json >"$T/json" || true
+	jq -en 'input | all(.findings[]; .node == 3)' "$T/json"
+	node_kill 3
+	rm -r "$T"/data/n3/*
+	make_disk 4 tmpfs:800
+	join 4 --move-rate 256M
+	soon px nodes replace 3 --wait
+	lead_all 4
+	nothing_lost
+}
 test_a_disk_is_taken_during_a_large_commit() {
 	new_store 2 tmpfs:900
 	put "$MNT" d0/large 150

@@ -2,6 +2,8 @@
 # Nodes use their disks well: an equal disk replaces a dead one, btrfs takes what df offers, and idle disks rest.
 # shellcheck source=tests/system/lib/space_lib.sh
 . "$(dirname "$0")/../lib/space_lib.sh"
+# shellcheck source=tests/system/lib/page_lib.sh
+. "$(dirname "$0")/../lib/page_lib.sh"
 
 replaces_beside_a_writer() { # replaces_beside_a_writer GROUPS
 	swap_a_full_disk "$1"
@@ -23,6 +25,10 @@ test_health_names_a_large_place() {
 	make_disk 4 tmpfs:350
 	join 4
 	holds health 'any(.findings[]; .trouble == "large-place")'
+	another_mount spreadall
+	(cd "$MNT2" && eval "$(page_code recover/troubleshooting 'Large hash slot' |
+		sed -n 's|/mnt/pax/photos|d0|; s/\*\.jpg/[0-9]*/; s/^\$ \(cd\|for\) /\1 /p')")
+	nothing_lost
 }
 test_a_replacement_moves_the_groups_that_fit() { # in the store of the last test
 	endpoints

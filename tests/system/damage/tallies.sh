@@ -96,8 +96,10 @@ test_a_newborn_group_counts_by_itself() {
 test_a_recount_wants_all_nodes() {
 	endpoints
 	node_kill 2
+	soon px put meanwhile value
 	exits 1 'node 2 does not answer.*--yes' px scrub --recount
 	exits 1 'the copy on node 2 was not counted' px scrub --recount --yes
+	[ "$(px get meanwhile)" = value ]
 }
 third_copy_is_kept() {
 	exits 1 'node 3 differs from the majority: NOT repaired.*only +whole +one' px scrub --wait -t 60

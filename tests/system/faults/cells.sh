@@ -346,6 +346,9 @@ test_a_missing_engine_keeps_its_blocks_until_the_operator_decides() {
 	at_least pinned 12
 	rm -r "$T/data/n1/engine.damaged"
 	soon at_least free 12
+	for n in 2 3; do serve $n; done
+	soon px groups lead 1 1
+	nothing_lost
 }
 test_a_start_on_a_full_disk_takes_the_free_blocks() {
 	new_store 1 ext4:500

@@ -137,6 +137,9 @@ test_groups_without_a_survivor() {
 	px mount "$EP" "$MNT"
 	grep -r kept "$MNT/lost+found"
 	soon holds snapshot '[.snapshots[] | .name[:6], .state] == ["found-", "broken"]'
+	soon exits 1 'a rescue has broken 1 snapshot' px health --all
+	px snapshot rm "$(px snapshot ls -o json | jq -r '.snapshots[].name')"
+	px get "$(cd "$MNT" && grep -rl kept lost+found | head -n 1)" | grep kept
 }
 test_a_local_store_twice() {
 	umount "$MNT"

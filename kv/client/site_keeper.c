@@ -67,13 +67,24 @@ static bool keep_seals(struct site_round *r)
 
 /* ---- followers ---- */
 
-/* Has the standby @store reported a step after the snapshot @id, under any credential? */
-static bool has_passed(const struct kv_followers *l, const uint8_t *store, uint64_t id)
+/* After a promotion, the former source makes the steps. 0: it has finished none after the snapshot @id.
+ * Any mirror's credential can write such a follower's record, so only the catalog tells the time. */
+static uint64_t last_step_back_ns(const struct site_round *r, uint64_t id)
 {
-	for (const struct kv_follower *f = l->items; f < l->items + l->count; f++)
-		if (memcmp(f->store, store, sizeof(f->store)) == 0 && f->base_id > id)
-			return true;
-	return false;
+	const struct kv_followers *l = &r->sites->followers;
+	const struct kv_site *own = &r->sites->own;
+	uint64_t time_ns = 0;
+
+	if (kv_site_is_standby(own))
+		return 0;
+	for (const struct kv_follower *f = l->items; f < l->items + l->count; f++) {
+		if (memcmp(f->store, own->source, sizeof(f->store)) != 0 || f->base_id <= id)
+			continue;
+		for (const struct kv_snap *s = r->list->items; s < r->list->items + r->list->count; s++)
+			if (s->id == f->base_id && s->state == KV_SNAP_READY && kv__follower_owns(f, s))
+				time_ns = u64_max(time_ns, s->time_ns);
+	}
+	return time_ns;
 }
 
 /* The standby has come back with a new credential. */
@@ -113,8 +124,7 @@ static bool end_fail_back(struct site_round *r)
 {
 	const struct kv_site *own = &r->sites->own;
 
-	if (own->latest_id == 0 || own->state != KV_SITE_SOURCE ||
-	    !has_passed(&r->sites->followers, own->source, own->latest_id))
+	if (own->latest_id == 0 || own->state != KV_SITE_SOURCE || !last_step_back_ns(r, own->latest_id))
 		return false;
 	(void)kv__sites_give_up(r->c, r->sites, own->latest_id);
 	return true;
@@ -137,24 +147,12 @@ struct newer_steps {
 	uint64_t oldest_ns, newest_ns;
 };
 
-/* After a promotion, the former source makes the steps. 0: it has finished none after @s. */
-static uint64_t last_step_back_ns(const struct site_round *r, const struct kv_snap *s)
-{
-	const struct kv_followers *l = &r->sites->followers;
-	uint64_t time_ns = 0;
-
-	for (const struct kv_follower *f = l->items; f < l->items + l->count; f++)
-		if (memcmp(f->store, r->sites->own.source, sizeof(f->store)) == 0 && f->base_id > s->id)
-			time_ns = u64_max(time_ns, f->base_time_ns);
-	return time_ns;
-}
-
 /* A step ages only once it has a successor, so it outlasts the end of a long outage. And only newer
  * steps tell the time, so all steps stay once the operator has stopped the mirror. */
 static bool has_expired(const struct site_round *r, const struct kv_snap *s, struct newer_steps newer)
 {
 	uint64_t since_ns = newer.count ? newer.oldest_ns : s->time_ns;
-	uint64_t now_ns = u64_max(newer.newest_ns, last_step_back_ns(r, s));
+	uint64_t now_ns = u64_max(newer.newest_ns, last_step_back_ns(r, s->id));
 
 	if (s->kind == KV_SNAP_BASE)
 		return follower_of(r, s) == NULL;

@@ -227,6 +227,25 @@ STORY(the_last_step_waits_for_the_former_source)
 	CHECK_TRUE(!exists(site.latest_id));
 }
 
+STORY(a_record_without_a_base_expires_no_step)
+{
+	struct kv_follower forged = {.store = {1}, .base_id = UINT64_MAX, .base_time_ns = UINT64_MAX};
+
+	become_writer();
+	memcpy(site.source, forged.store, sizeof(site.source));
+	commit("good");
+	commit("bad");
+	CHECK_OK(kv__follower_put(k.client, &forged));
+	commit("worse");
+	check_catalog("good=r bad=r worse=r");
+	enter(KV_SITE_SOURCE);
+	CHECK_OK(kv__follower_put(k.client, &forged));
+	CHECK_OK(create("wake"));
+	check_catalog("good=r bad=r worse=r wake=r");
+	CHECK_OK(kv_site_get(k.client, &site, &m));
+	CHECK_TRUE(site.latest_id != 0);
+}
+
 /* ---- the source ---- */
 
 STORY(a_base_stays_until_the_next_or_by_force)
@@ -485,6 +504,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_kept_step_has_its_new_name_and_stays),
 	CHECK_TEST(a_rescue_neither_opens_a_standby_nor_undoes_a_promotion),
 	CHECK_TEST(the_last_step_waits_for_the_former_source),
+	CHECK_TEST(a_record_without_a_base_expires_no_step),
 	CHECK_TEST(a_base_stays_until_the_next_or_by_force),
 	CHECK_TEST(a_removal_that_a_rescue_loses_blames_no_mirror),
 	CHECK_TEST(a_new_credential_takes_the_base_over),

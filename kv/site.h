@@ -43,7 +43,7 @@ struct kv_site {
 	uint32_t phase;
 	uint32_t number, source_number; /* of the two clusters */
 	uint32_t renumber;		/* this cluster must first reach that number */
-	uint64_t last_id;		/* the snapshot that `demote` has taken */
+	uint64_t last_id;		/* the snapshot of `demote`, or an unfinished `promote --at` */
 	bool final;			/* `base` is the last state of a source that yields to us */
 	uint8_t successor[KV_CLUSTER_ID_SIZE]; /* the standby that `demote` has chosen; or zeros */
 	uint8_t cursor[KEY_SIZE_MAX + 1];

@@ -147,6 +147,10 @@ int mirror_check_promotion(const struct kv_site *s, const struct mirror_promotio
 {
 	if (s->state == KV_SITE_DEMOTED)
 		return msg_set(m, ERR_PERM, "this store is demoted, so its standby may take writes");
+	if (s->state == KV_SITE_PROMOTING && s->last_id && !p->at.id)
+		return msg_set(m, ERR_PERM,
+			       "a promotion with --at has not finished: repeat it with the same --at. "
+			       "Without --at, this store serves its latest state");
 	if (s->state != KV_SITE_STANDBY)
 		return 0;
 	if (s->phase == MIRROR_OWN)
@@ -205,7 +209,7 @@ static int prepare_going_back(struct mirror *mi, struct mirror_promotion *p, str
 }
 
 /* Data versions will recur with other contents, so the cluster number rises first. The record names
- * the earlier state only at the end: until then, a plain promotion still gives the latest step. */
+ * the earlier state only at the end: until then, a forced promotion still gives the latest step. */
 static int go_back(struct mirror *mi, struct mirror_promotion *p, struct msg *m)
 {
 	struct kv_site *s = &mi->site;
@@ -224,6 +228,7 @@ static int go_back(struct mirror *mi, struct mirror_promotion *p, struct msg *m)
 	if (err)
 		return msg_wrap(m, err, "cannot go back to %s", p->at.name);
 	s->latest_id = p->at.id;
+	s->last_id = 0;
 	s->base = (struct kv_site_step){.time_ns = p->at.time_ns};
 	s->final = false;
 	mirror_enter(s, MIRROR_IDLE);
@@ -268,15 +273,18 @@ static int prepare_standby(struct mirror *mi, struct mirror_promotion *p, struct
 {
 	struct msg unused = {""};
 	int err = mirror_take_over_as_is(mi, m);
+	struct kv_site *s = &mi->site;
 
 	if (!err) /* the last writer may have changed the record */
 		err = permit(mi, p, m);
-	if (!err)
-		err = enter(mi, KV_SITE_PROMOTING, m);
+	if (err)
+		return err;
+	s->last_id = p->at.id != s->latest_id || s->phase == MIRROR_OWN ? p->at.id : 0;
+	err = enter(mi, KV_SITE_PROMOTING, m);
 	if (err)
 		return err;
 	err = check_whole(mi, p, m);
-	if (!err && p->at.id && (p->at.id != mi->site.latest_id || mi->site.phase == MIRROR_OWN))
+	if (!err && s->last_id)
 		err = go_back(mi, p, m);
 	if (!err && mi->site.phase != MIRROR_OWN)
 		err = prepare_files(mi, m);

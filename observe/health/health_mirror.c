@@ -75,7 +75,8 @@ static void judge_state(const json_t *site, struct health *h)
 {
 	if (is_in_state(site, "demoting") || is_in_state(site, "promoting"))
 		health__find(h, HEALTH_WARNING, HEALTH_SWITCH, 0,
-			     "`paxfs mirror %s` has not finished: if it no longer runs, run it again",
+			     "`paxfs mirror %s` has not finished: if it no longer runs, run it again "
+			     "with the same options",
 			     is_in_state(site, "demoting") ? "demote" : "promote");
 	if (is_in_state(site, "demoted"))
 		health__find(h, HEALTH_WARNING, HEALTH_SWITCH, 0,

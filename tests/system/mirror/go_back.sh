@@ -109,7 +109,7 @@ test_a_newest_state_without_its_step_is_kept() {
 	at b get projects/plan --at before-promotion | grep newest
 }
 test_a_killed_promotion_keeps_both_states() {
-	local real=$PAXFS good bad nth status=137
+	local real=$PAXFS good bad nth status=137 refused=
 	new_sites
 	good=$(latest_step)
 	echo encrypted >"$A/projects/plan"
@@ -119,7 +119,12 @@ test_a_killed_promotion_keeps_both_states() {
 		status=0
 		PAXFS=strace at b -o /dev/null -e trace=write,writev -e "inject=write,writev:signal=KILL:when=$nth" \
 			"$real" mirror promote --at "$good" --force --yes --timeout 5s 2>"$T/said" || status=$?
+		if [ -z "$refused" ] && mirror_is b '.state == "promoting"'; then
+			refuses 1 'the same --at' at b mirror promote
+			refused=yes
+		fi
 	done
+	[ "$refused" ]
 	[ $status = 0 ] || grep 'promoted already' "$T/said"
 	[ "$nth" -gt 50 ]
 	until_true 30 at b put projects/new text

@@ -186,6 +186,9 @@ static int confirm(const struct change *c)
 	if (c->args->at)
 		fprintf(stderr, "This standby goes back to %s, and keeps its latest step.\n",
 			c->args->at);
+	else if (s->state == KV_SITE_PROMOTING)
+		fputs("This standby gives up its promotion with --at, and serves its latest state.\n",
+		      stderr);
 	else if (s->state == KV_SITE_STANDBY && s->base.time_ns && !keeps_own)
 		fprintf(stderr, "This standby lacks all changes since %s (%s ago).\n", then.text,
 			top_duration((double)lag_ns / 1e9, (char[16]){0}));

@@ -186,20 +186,20 @@ static int check_fit(struct mirror *mi, uint64_t id, struct msg *m)
 {
 	struct kv_space space;
 
-	if (mi->site.phase == MIRROR_TORN || kv_client_space(mi->standby, &space) != 0 || !space.total)
+	if (kv_client_space(mi->standby, &space) != 0 || !space.total)
 		return 0;
 	return mirror_check_space(mi, id, space.free, m);
 }
 
 /* Below level 7, a restore that stopped halfway would also keep the latest step from being promoted. */
-static int prepare_going_back(struct mirror *mi, struct mirror_promotion *p, struct msg *m)
+static int prepare_going_back(struct mirror *mi, struct mirror_promotion *p, bool resumes, struct msg *m)
 {
 	struct kv_site *s = &mi->site;
 	int err = kv_site_keep(mi->standby, &p->at, p->at.name, m);
 
-	if (!err)
+	if (!err && !resumes) /* else the check would count the keys that are restored already */
 		err = check_fit(mi, p->at.id, m);
-	if (err == ERR_NOSPACE && mirror_is_under_way(s) && s->latest_id) {
+	if (err == ERR_NOSPACE && (mirror_is_under_way(s) || s->phase == MIRROR_TORN) && s->latest_id) {
 		err = mirror_undo(mi, m); /* half a step may hold the space */
 		err = err ? err : check_fit(mi, p->at.id, m);
 	}
@@ -210,10 +210,10 @@ static int prepare_going_back(struct mirror *mi, struct mirror_promotion *p, str
 
 /* Data versions will recur with other contents, so the cluster number rises first. The record names
  * the earlier state only at the end: until then, a forced promotion still gives the latest step. */
-static int go_back(struct mirror *mi, struct mirror_promotion *p, struct msg *m)
+static int go_back(struct mirror *mi, struct mirror_promotion *p, bool resumes, struct msg *m)
 {
 	struct kv_site *s = &mi->site;
-	int err = prepare_going_back(mi, p, m);
+	int err = prepare_going_back(mi, p, resumes, m);
 
 	if (err)
 		return err;
@@ -274,6 +274,8 @@ static int prepare_standby(struct mirror *mi, struct mirror_promotion *p, struct
 	struct msg unused = {""};
 	int err = mirror_take_over_as_is(mi, m);
 	struct kv_site *s = &mi->site;
+	bool resumes = s->state == KV_SITE_PROMOTING && s->last_id == p->at.id &&
+		       s->phase == MIRROR_TORN;
 
 	if (!err) /* the last writer may have changed the record */
 		err = permit(mi, p, m);
@@ -285,7 +287,7 @@ static int prepare_standby(struct mirror *mi, struct mirror_promotion *p, struct
 		return err;
 	err = check_whole(mi, p, m);
 	if (!err && s->last_id)
-		err = go_back(mi, p, m);
+		err = go_back(mi, p, resumes, m);
 	if (!err && mi->site.phase != MIRROR_OWN)
 		err = prepare_files(mi, m);
 	if (mi->is_writer && (err == ERR_NOSPACE || err == ERR_STALE)) /* further steps may help */

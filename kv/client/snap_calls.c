@@ -392,20 +392,35 @@ int kv_snaps_record_backup(struct kv_client *c, uint64_t time_ns, struct msg *m)
 
 /* ---- settings ---- */
 
+struct publishing {
+	bool published;
+	bool is_step; /* it would stay open to all users */
+	struct kv_site site;
+};
+
 static int set_published(struct snap_edit *e, void *ctx)
 {
+	struct publishing *p = ctx;
 	int err = check_readable(e);
 
-	e->snap.published = *(const bool *)ctx;
-	return err;
+	e->snap.published = p->published;
+	p->is_step = !err && !p->published && kv_site_shows(&p->site, &e->snap);
+	return p->is_step ? ERR_PERM : err;
 }
 
 int kv_snap_publish(struct kv_client *c, const char *name, bool published, struct msg *m)
 {
-	int err = kv__snap_name_is_valid(name)
-			  ? kv__snap_edit(c, name, kv__deadline(c), set_published, &published)
-			  : ERR_NOT_FOUND;
+	struct publishing p = {.published = published};
+	int err = published ? 0 : kv_site_get(c, &p.site, m);
 
+	if (err)
+		return err;
+	err = kv__snap_name_is_valid(name) ? kv__snap_edit(c, name, kv__deadline(c), set_published, &p)
+					   : ERR_NOT_FOUND;
+	if (p.is_step)
+		return msg_set(m, err,
+			       "a standby shows its recent steps to all users; `paxfs mirror keep` "
+			       "makes a step private once a newer one has finished");
 	return err == ERR_STALE ? explain_broken(m, name) : kv__snap_explain(m, err, name);
 }
 

@@ -178,9 +178,14 @@ STORY(a_kept_step_has_its_new_name_and_stays)
 	commit("one");
 	commit("two");
 	CHECK_OK(kv_snap_find(k.client, "one", &s, &m));
+	CHECK_ERR(kv_snap_publish(k.client, "one", false, &m), ERR_PERM);
+	CHECK_CONTAINS(m.text, "mirror keep");
 	CHECK_ERR(kv_site_keep(k.client, &s, "two", &m), ERR_EXISTS);
 	CHECK_ERR(kv_site_keep(k.client, &s, "a/b", &m), ERR_INVAL);
 	CHECK_OK(kv_site_keep(k.client, &s, "good", &m));
+	loses_answers = false;
+	CHECK_OK(kv_snap_publish(k.client, "good", false, &m));
+	loses_answers = true;
 	CHECK_ERR(kv_site_keep(k.client, &s, "twice", &m), ERR_NOT_FOUND);
 	site.keep_ns = 0;
 	commit("three");

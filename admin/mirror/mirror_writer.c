@@ -231,6 +231,21 @@ int mirror_vouch(struct mirror *mi, struct msg *m)
 
 /* ---- undoing ---- */
 
+/* A revert gives the values of the newest snapshot. That may be the temporary one of a writer that died
+ * before its commit. If it cannot be dropped, the restore copies those keys. */
+static void drop_uncommitted(struct mirror *mi)
+{
+	struct msg unused = {""};
+	struct kv_snaps all;
+
+	if (kv_snaps_list(mi->standby, &all, &unused) != 0)
+		return;
+	for (const struct kv_snap *s = all.items; s < all.items + all.count; s++)
+		if (s->kind == KV_SNAP_TEMPORARY && s->owner != mi->site.writer)
+			(void)kv_snap_drop(mi->standby, s->name, &unused);
+	kv_snaps_release(&all);
+}
+
 /* A restore copies all these keys, also those that an earlier try has copied. */
 int mirror_check_space(struct mirror *mi, uint64_t id, uint64_t free_bytes, struct msg *m)
 {
@@ -270,6 +285,8 @@ int mirror_restore(struct mirror *mi, uint64_t id, struct msg *m)
 	int err = mirror_abandon(mi, m);
 
 	CHECK(id != KV_STATE_EMPTY);
+	if (!err)
+		drop_uncommitted(mi);
 	for (size_t i = 0; !err && i < sizeof(passes) / sizeof(passes[0]); i++) {
 		job.pass = passes[i];
 		job.stored = job.pass == MIRROR_ALL_KEYS ? &counted_before : &mi->step.undone;

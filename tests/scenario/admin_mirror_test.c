@@ -315,7 +315,8 @@ static void undo_beside_a_later_snapshot(void)
 	const struct moment good = {{[0] = 4, [1] = 1, [12] = 9}};
 	const struct moment half = {{[1] = 2, [2] = 1, [12] = 14}};
 	const struct kv_snap_request later = {.name = "later", .temporary = true};
-	struct mirror mi = new_mirror();
+	const struct kv_snap_request uncommitted = {.name = "uncommitted", .temporary = true};
+	struct mirror mi = new_mirror(), next = new_mirror();
 	struct kv_snap taken;
 
 	now = good;
@@ -327,6 +328,12 @@ static void undo_beside_a_later_snapshot(void)
 	write_changes(mi.standby, &now, &half);
 	CHECK_OK(kv_snap_create(mi.standby, &later, &taken, &why));
 	CHECK_TRUE(undo_copies(&mi));
+
+	write_changes(mi.standby, &now, &half);
+	CHECK_OK(kv_snap_create(mi.standby, &uncommitted, &taken, &why));
+	CHECK_OK(mirror_take_over(&next, &why));
+	CHECK_FALSE(undo_copies(&next));
+	mirror_close(&next);
 	mirror_close(&mi);
 }
 

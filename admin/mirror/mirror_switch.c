@@ -191,6 +191,19 @@ static int check_fit(struct mirror *mi, uint64_t id, struct msg *m)
 	return mirror_check_space(mi, id, space.free, m);
 }
 
+static int commit_live_keys(struct mirror *mi, struct msg *m)
+{
+	char name[KV_SNAP_NAME_MAX + 1] = "before-promotion";
+	int err = ERR_EXISTS;
+
+	for (uint32_t nth = 1; err == ERR_EXISTS && nth <= KV_SNAPS_MAX; nth++) {
+		if (nth > 1)
+			snprintf(name, sizeof(name), "before-promotion.%u", nth);
+		err = kv_site_commit(mi->standby, &mi->site, name, m);
+	}
+	return err;
+}
+
 /* Below level 7, a restore that stopped halfway would also keep the latest step from being promoted. */
 static int prepare_going_back(struct mirror *mi, struct mirror_promotion *p, bool resumes, struct msg *m)
 {
@@ -204,7 +217,7 @@ static int prepare_going_back(struct mirror *mi, struct mirror_promotion *p, boo
 		err = err ? err : check_fit(mi, p->at.id, m);
 	}
 	if (!err && !s->latest_id && s->phase == MIRROR_IDLE) /* only the live keys have that state */
-		err = kv_site_commit(mi->standby, s, "before-promotion", m);
+		err = commit_live_keys(mi, m);
 	return err ? err : kv_site_preserve(mi->standby, s->latest_id, p->kept, m);
 }
 

@@ -98,15 +98,14 @@ test_the_old_source_follows_the_earlier_state() {
 	[ "$(at a get projects/plan --at "$(latest_step a)")" = recovered ]
 }
 test_a_newest_state_without_its_step_is_kept() {
-	local good
 	new_sites
-	good=$(latest_step)
+	at b mirror keep latest before-promotion # as an earlier promotion leaves it
 	echo newest >"$A/projects/plan"
 	step
 	at b snapshot rm --force "$(latest_step)"
-	at b mirror promote --at "$good" --force --yes
+	at b mirror promote --at before-promotion --force --yes
 	at b get projects/plan | grep good
-	at b get projects/plan --at before-promotion | grep newest
+	at b get projects/plan --at before-promotion.2 | grep newest
 }
 test_a_killed_promotion_keeps_both_states() {
 	local real=$PAXFS good bad nth status=137 refused=

@@ -18,6 +18,8 @@ bool snapshot_is_only_copy(const struct kv_snap *s)
 	bool is_dated = name.len >= strlen("step-2000-01-01T00:00:00") && strchr(s->name, ':');
 
 	return slice_has_prefix(name, slice_str("diverged-")) ||
+	       slice_has_prefix(name, slice_str("before-promotion")) ||
+	       (is_dated && slice_has_prefix(name, slice_str("common-"))) ||
 	       (s->kind == KV_SNAP_MANUAL && is_dated && slice_has_prefix(name, slice_str("step-")));
 }
 

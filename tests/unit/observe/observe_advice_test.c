@@ -66,6 +66,11 @@ static void those_of_a_mirror_are_spared(void)
 	CHECK_CONTAINS(m.text, "data: c (20.0M); `paxfs snapshot rm c` frees 20.0M");
 	snapshot_advice_add(&all, NULL, &m); /* now c is the latest */
 	CHECK_CONTAINS(m.text, "see `paxfs snapshot ls`");
+	take((unsigned[]){99, 99, 20}, 3);
+	snprintf(items[0].name, sizeof(items[0].name), "before-promotion.2");
+	snprintf(items[1].name, sizeof(items[1].name), "common-2027-01-05T08:00:00");
+	snapshot_advice_add(&all, NULL, &m);
+	CHECK_CONTAINS(m.text, "data: c (20.0M); `paxfs snapshot rm c` frees 20.0M");
 }
 
 static void a_standby_gets_names_but_no_command(void)

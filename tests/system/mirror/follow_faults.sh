@@ -130,14 +130,20 @@ step_as_advised() {
 	step 2>"$T/refusal"
 }
 
+health_names() { [[ $(at b health) = *"$1"* ]]; }
 test_a_full_standby() {
-	local before
+	local older before
 	small_sites 900 260
+	older=$(latest_step)
+	echo changed >"$A/first"
+	step
 	before=$(latest_step)
 	random_file "$A/large" $(($(free_mib "$T/b") + 1))M
 	refuses 1 'standby is full' step
 	mirror_is b ".latest == \"$before\" and (.error | test(\"full\"))"
 	[ "$(ls "$B/latest/")" = first ]
+	[ "$(at b get first --at "$older")" = first ]
+	until_true 30 health_names "$older"
 	rm "$A/large"
 	until_true 180 step_as_advised
 	standby_equals_source

@@ -68,6 +68,8 @@ test_the_page_brings_the_good_state_back() {
 	step
 	good=$(latest_step)
 	tree_of "$A" >"$T/tree"
+	site_down a # the next mount raises the inode counter
+	site_up a
 	echo encrypted | tee "$A/projects/plan" >"$A/ransom"
 	rm -r "$A"/lost*
 	at a volume create later
@@ -85,7 +87,7 @@ test_the_page_brings_the_good_state_back() {
 	tree_of "$B" | diff "$T/tree" -
 	until_true 90 at b fsck
 	echo recovered | tee "$B/projects/plan" >"$B/new" # the data version of "encrypted" recurs
-	[ "$(inode_count "$B/new")" -gt "$(inode_count "$A/half20/f")" ]
+	[ "$(inode_count "$B/new")" -gt $(($(inode_count "$A/ransom") + (1 << 26))) ]
 	at b snapshot create after
 	[ "$(number_of_standby)" = 1 ]
 	at b backup "$T/2.tar" --base "$T/1.tar"

@@ -272,7 +272,7 @@ int mirror_check_space(struct mirror *mi, uint64_t id, uint64_t free_bytes, stru
 		       (bytes >> 20) + 1);
 }
 
-/* Deletions and reverts go first, because they free space. Only the keys that still differ are copied. */
+/* Deletions and reverts go first, because they free space. Only keys that still differ are copied. */
 int mirror_restore(struct mirror *mi, uint64_t id, struct msg *m)
 {
 	static const enum mirror_pass passes[] = {MIRROR_DELETES, MIRROR_REVERTS, MIRROR_ALL_KEYS};

@@ -55,6 +55,7 @@
 #include "txn/machine/tsm_claims_internal.h"
 #include "txn/machine/tsm_id_internal.h"
 #include "txn/machine/tsm_marks_internal.h"
+#include "txn/machine/tsm_stored_internal.h"
 #include "txn/machine/tsm_usage_internal.h"
 
 #define TSM_LAZY_MAX	 64u /* ENDs and FORGETs that share a command */
@@ -557,16 +558,6 @@ void txn__changes_drop(struct tsm *t);
 int txn__evaluate_nothing(struct tsm *t, uint64_t stamp);
 /* Carries out the mutations of t->part, whose locks guarantee that they can be. */
 void txn__carry_out(struct tsm *t, uint64_t stamp);
-/* The value under @key without its header; 0, ERR_NOT_FOUND. The stored value is then in t->value,
- * and may be a lost block. */
-int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *value);
-/* As tsm_stored_value, but a lost block has a version and a length, too. */
-struct slice txn__stored_outline(struct slice stored, uint64_t *version);
-bool txn__stored_is_undated(struct slice stored); /* lost, and its stamp is only a lower bound */
-/* Was this entry in the log when a block was given up? @lost: what that block has as its version. */
-bool txn__precedes_loss(const struct tsm *t, uint64_t lost);
-bool txn__stored_ok(struct slice stored);
-uint64_t txn__stored_stamp(struct slice stored); /* 0 if it is damaged */
 /* The key that a reference in @value names, appended to @key (emptied first); false: no number there. */
 bool txn__ref_key(struct tsm *t, const struct txn_read *r, struct slice value, struct buf *key);
 

@@ -60,7 +60,7 @@ struct tsm_query_item tsm_query_item_decode(struct dec *items);
 
 /* If @on, the group marks changed places from its next pin on. All replicas must agree on the slot. */
 void tsm_allow_marks(struct tsm *t, bool on);
-/* Unless @on, a part with TXN_REVERT is malformed, as it is for older replicas. A new machine allows it. */
+/* Unless @on, a part with TXN_REVERT is malformed, as for older replicas. A new machine allows it. */
 void tsm_allow_reverts(struct tsm *t, bool on);
 
 #endif

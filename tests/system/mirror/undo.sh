@@ -44,7 +44,7 @@ overwrite_until_full() {
 	refuses 1 'standby is full' step
 	site_down a
 }
-force() { at b mirror promote --force --yes "$@"; }
+force() { at b mirror promote --force --yes; }
 has_the_whole_step() {
 	site_down b
 	site_up b
@@ -62,7 +62,10 @@ test_half_a_step_has_deleted_most_files() {
 	tight_sites tmpfs
 	truncate -s 0 "$A"/d*/f # rm alone would delete the data later
 	rm "$A"/d*/f
-	for i in $(seq 200); do mkdir "$A/slow$i" && random_file "$A/slow$i/f" 32K; done
+	for i in $(seq 200); do
+		mkdir "$A/slow$i"
+		random_file "$A/slow$i/f" 32K
+	done
 	start_follower b --once --from "$(endpoints_of a)" --rate 256K
 	until_true 120 holds_more_than_is_writable
 	stop_follower KILL

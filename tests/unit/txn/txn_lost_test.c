@@ -15,13 +15,14 @@ static struct slice block(const char *name)
 static void lose_at(enum txn_table table, struct slice key, enum place_of_bytes place,
 		    uint64_t last_slot)
 {
+	const struct tsm_loss loss = {S->h.cfg.group, last_slot};
 	struct buf value = BUF_INIT;
 
 	for (unsigned i = 0; i < 2; i++) {
 		struct txn_store *s = txn_mem_store(S->h.mem[i]);
 
 		txn_mem_fail_nth(S->h.mem[i], place == IN_BLOB, ERR_CORRUPT);
-		CHECK_OK(tsm_give_up(s, table, key, (struct tsm_loss){S->h.cfg.group, last_slot}, &value));
+		CHECK_OK(tsm_give_up(s, table, key, loss, &value));
 		txn_mem_begin(S->h.mem[i]);
 		s->put(s, table, key, buf_slice(&value));
 		txn_mem_commit(S->h.mem[i]);

@@ -94,7 +94,8 @@ test_an_earlier_step_needs_only_its_own_space() {
 	random_file "$A/d1/f" 1M
 	step
 	overwrite_until_full
-	until_true 30 force --at "$good" # the nodes report freed space a moment later
+	# The nodes report freed space a moment later.
+	until_true 30 at b mirror promote --force --yes --at "$good"
 	has_the_whole_step
 }
 test_level_6_asks_for_the_upgrade() {

@@ -79,6 +79,12 @@ test_a_node_that_a_rotation_left_out() {
 	cp "$T/said" "$T/advice"
 	serve 3
 	logs 3 'without it: stop it, or move the files of .* aside'
+	node_kill 3
+	invite 3.early
+	mv "$T/data/n3/key" "$T/data/key3" # a node that has lost its key takes a token
+	exits 1 'aside and join with a new one' px node --data "$T/data/n3" --listen "$(at 3)" --token-file "$T/token.3.early"
+	mv "$T/data/key3" "$T/data/n3/key"
+	serve 3
 	join_again 3
 	mv "$T/advice" "$T/said"
 	soon follow 'paxfs nodes replace'
@@ -167,6 +173,37 @@ test_a_clone_is_emptied_after_a_scrub() {
 	join 4
 	is_sound
 }
+# The replay of the write needs a block that the disk returns wrongly, until its cable is mended.
+test_a_damaged_last_copy_is_saved_before_it_is_emptied() {
+	begin 3
+	px balance --off
+	join 4
+	head -c 20K /dev/urandom >"$T/data/file"
+	px put file -f "$T/data/file"
+	"$PROG/replicasame" "$EP" 60 flush
+	faulty_mount
+	soon px groups lead 1 1
+	dd if=/dev/zero of="$MNT/file" bs=1 count=1 conv=notrunc,fsync
+	"$PROG/replicasame" "$EP" 60
+	end n1 n2 n3 mount
+	umount -l "$MNT"
+	cp -a "$T/data/n1/engine" "$T/data/readable"
+	flip_data 1 "$T/data/file" 10000
+	serve 1
+	soon exits 1 "copy that node's directory, and give up the group with --empty 1" px rescue --dead 2,3 --yes
+	end n1 n4
+	mkdir "$T/data/saved"
+	cp -a --sparse=always "$T"/data/n[14] "$T/data/saved"
+	for n in 1 4; do serve $n; done
+	soon px rescue --dead 2,3 --empty 1 --yes
+	end n1 n4
+	rm -r "$T"/data/n[14] "$PAXFS_CACHE_DIR"
+	mv "$T"/data/saved/n[14] "$T/data"
+	for blob in "$T"/data/readable/*.blob; do cp "$blob" "$T/data/n1/engine/"; done
+	for n in 1 4; do serve $n; done
+	soon px rescue --dead 2,3 --yes
+	is_kept
+}
 has_written() { [ "$(stat -c %s "$MNT/log")" -ge 1000 ]; }
 strand() { # freezes the nodes while the mount has queued changes
 	local writer n
@@ -189,5 +226,21 @@ test_a_forced_stop_drops_only_the_queue() {
 	px local down --data "$T/data" --force
 	restart_nodes
 	[ "$(<"$MNT/kept")" = value ]
+}
+test_an_eviction_drops_only_the_queue() {
+	local writer
+	clear_away
+	MOUNT_OPTIONS=cache=fsync store_up 3 1
+	echo value | dd of="$MNT/kept" conv=fsync
+	perl -e 'open F, ">>", shift or die; 1 while syswrite F, "x"' "$MNT/log" 3>&- &
+	writer=$!
+	until_true 60 has_written
+	freeze "$(mount_pid)"
+	soon exits 1 'has been silent.*clients +--evict' px health --all
+	follow 'paxfs +clients +--evict'
+	[ "$(px get kept)" = value ]
+	signal_now CONT "$(mount_pid)"
+	kill -KILL $writer || true # a write may have failed
+	wait $writer || true
 }
 run_tests

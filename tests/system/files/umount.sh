@@ -207,10 +207,12 @@ test_only_a_timeout_or_a_second_signal_drops_the_queue() {
 	strand
 	exits 32 'has lost [0-9]+ change' with_helper umount "$MNT2"
 	begin
+	echo synced | dd of="$H/kept" conv=fsync
 	strand
 	exits 3 'process goes on' px umount -t 1 "$MNT2"
 	exits 1 'has lost [0-9]+ change' px umount --wait -t 1 --discard
 	nodes CONT
+	[ "$(<"$S/kept")" = synced ]
 	grep "lost recent changes of .*/f" "$T/data/mount2.log"
 }
 test_mounts_that_are_busy_bound_or_dead() {

@@ -195,6 +195,7 @@ test_a_second_standby_is_left_behind() {
 	refuses 1 'not chosen' at b mirror promote
 	mirror_is b '.final | not'
 	force b
+	file_is b first
 	step_back
 	refuses 1 'standby, too' at c mirror follow --once
 	mirror_is c '.final | not'

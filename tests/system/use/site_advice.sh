@@ -71,4 +71,22 @@ test_a_source_without_a_standby_is_demoted_by_force() {
 	at a mirror demote --force
 	is_good a
 }
+test_a_fail_back_goes_on_without_a_dead_node() {
+	sites_down
+	rm -rf "$T"/{a,b}
+	site_up a --nodes 4 --groups 1
+	site_up b --nodes 1 --groups 1 --standby
+	cp "$T/good" "$A/file"
+	step
+	at b mirror promote --force --yes
+	at a put unsent text
+	kill_node_at a 2
+	at a mirror demote --force
+	refuses 1 'replace and forget it' at a mirror follow --once --from "$(endpoints_of b)"
+	until_true 60 at a nodes replace 2 --wait
+	at a nodes forget 2
+	at a mirror follow --once --from "$(endpoints_of b)"
+	is_good a --at "$(latest_step a)"
+	[ "$(at a get unsent --at "$(at a snapshot ls | grep -o '^diverged-[^ ]*')")" = text ]
+}
 run_tests

@@ -38,7 +38,9 @@ struct slice txn__stored_outline(struct slice stored, uint64_t *version)
 
 struct slice tsm_stored_value(struct slice stored, uint64_t *version)
 {
-	return tsm_stored_is_lost(stored) ? (struct slice){0} : txn__stored_outline(stored, version);
+	if (tsm_stored_is_lost(stored))
+		return (struct slice){0};
+	return txn__stored_outline(stored, version);
 }
 
 bool txn__stored_ok(struct slice stored)

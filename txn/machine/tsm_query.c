@@ -418,7 +418,8 @@ static void add_if_asked(struct query *q, struct tsm_query_item name)
 {
 	uint8_t inode[8];
 
-	if (name.value.len < sizeof(inode) || name.size > TSM_QUERY_VALUE_MAX || q->ask.inodes.len == 0)
+	if (!name.value.p || name.value.len < sizeof(inode) || name.size > TSM_QUERY_VALUE_MAX ||
+	    q->ask.inodes.len == 0)
 		return;
 	be64_put(inode, le64_get(name.value.p));
 	if (bsearch(inode, q->ask.inodes.p, q->ask.inodes.len / 8, 8, inode_cmp))

@@ -29,6 +29,16 @@ static struct {
 	struct anchor_message in;
 } f;
 
+#ifdef __SANITIZE_ADDRESS__
+#include <sanitizer/lsan_interface.h>
+
+/* The sanitizer allocates there while it starts a thread, and a lifeline's may start as we exit. */
+const char *__lsan_default_suppressions(void)
+{
+	return "leak:pthread_getattr_np";
+}
+#endif
+
 static int start(struct anchor *a, int program, struct anchor_server *out)
 {
 	int ends[2];

@@ -243,7 +243,7 @@ test_a_forgotten_node_needs_an_empty_directory() {
 	on n3 'grep "has forgotten the node" said'
 	on n3 'systemctl stop paxfs-node@7401; mv /var/lib/paxfs/7401 aside; paxfs join --listen 10.0.0.3:7401 <token'
 	on n3 'rm -r aside'
-	has_files n1
+	has_files web
 }
 test_two_pins_name_no_store() {
 	local file list='find /etc -name "*.conf" -o -name "*.pin"'

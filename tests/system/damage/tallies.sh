@@ -95,6 +95,7 @@ test_a_newborn_group_counts_by_itself() {
 }
 test_a_recount_wants_all_nodes() {
 	endpoints
+	px fsck --repair || [ $? = 1 ] # the cases above have lost records
 	node_kill 2
 	soon px put meanwhile value
 	exits 1 'node 2 does not answer.*--yes' px scrub --recount

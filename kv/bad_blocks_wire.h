@@ -1,13 +1,17 @@
-/* Two bodies of KV_SCRUB that concern unreadable blocks. Only a member with a state answers; other
- * nodes give ERR_NO_GROUP, and those up to 0.6.0 ERR_PROTO. */
+/* The bodies of KV_SCRUB that concern unreadable blocks. For a group, only a member with a state
+ * answers; other nodes give ERR_NO_GROUP. Those up to 0.6.0 give ERR_PROTO. */
 #ifndef PAXFS_KV_BAD_BLOCKS_WIRE_H
 #define PAXFS_KV_BAD_BLOCKS_WIRE_H
 
-/* | group -> the member has unnamed damage | the key of each unreadable block* */
+/* | group -> its last slot | the member has unnamed damage | the key of each unreadable block* */
 #define KV_SCRUB_BAD "\301bad-blocks"
 
-/* | group | key. The member replaces that block by a lost one. ERR_STALE: the block is readable or
- * gone. ERR_BUSY: the member cannot change its state now. ERR_LEVEL. */
+/* | group | key | other members are dead. The member replaces that block by a lost one. With dead
+ * members, it first halts for a rescue. ERR_STALE: the block is readable or gone. ERR_BUSY: the
+ * member cannot change its state now. ERR_LEVEL, ERR_IO. */
 #define KV_SCRUB_GIVE_UP "\301give-up"
+
+/* -> there may be more | the key of each lost block that the scrubs of this node's copies have met* */
+#define KV_SCRUB_LOST "\301lost-blocks"
 
 #endif

@@ -214,6 +214,9 @@ struct engine_checked {
 struct engine_check;
 int engine_check_new(struct engine_group *g, unsigned table, struct slice from, uint64_t limit,
 		     struct engine_check **out);
+/* Before the first step: the steps then show each record of TABLE_BLOCK to @see. */
+typedef void engine_see_fn(void *ctx, struct slice key, struct slice value);
+void engine_check_show(struct engine_check *c, engine_see_fn *see, void *ctx);
 /* Reads about @budget bytes, and adds them to *read. ERR_BUSY: there is more. 0: @out is filled.
  * ERR_CORRUPT: the range is damaged. Other errors say nothing about the data. */
 int engine_check_step(struct engine_check *c, uint64_t budget, uint64_t *read,

@@ -11,6 +11,8 @@ struct engine_check {
 	struct engine_reader reader;
 	struct engine_source *disk; /* NULL: not open, or the engine has none */
 	struct engine_count *count; /* that comes first; or NULL */
+	engine_see_fn *see;	    /* may be NULL */
+	void *ctx;
 	bool begun;
 	uint64_t limit;
 	struct engine_digest digest;
@@ -44,6 +46,13 @@ int engine_check_new(struct engine_group *g, unsigned table, struct slice from, 
 int engine_check_tally(struct engine_check *c)
 {
 	return engine_has_tally(c->group) ? engine_count_new(c->group, &c->count) : 0;
+}
+
+void engine_check_show(struct engine_check *c, engine_see_fn *see, void *ctx)
+{
+	CHECK(!c->begun);
+	c->see = see;
+	c->ctx = ctx;
 }
 
 static int count_step(struct engine_check *c, uint64_t budget, uint64_t *read)
@@ -116,6 +125,8 @@ static int walk(struct engine_check *c, uint64_t budget, uint64_t *read)
 			return c->reader.view->source->err ? c->reader.view->source->err : ERR_BUSY;
 		if (s != c->disk)
 			engine__digest_add(&c->digest, s->pos, s->value);
+		if (s != c->disk && c->see && s->pos.table == TABLE_BLOCK)
+			c->see(c->ctx, s->pos.key, s->value);
 		*read += s->pos.key.len + s->value.len + ENGINE_CHECK_RECORD_BYTES;
 		s->ops->next(s);
 	}

@@ -34,6 +34,7 @@ static struct pair pairs[] = {
 	PAIR("node"),	   PAIR("cluster"),  PAIR("roster"), PAIR("peers"),
 	PAIR("installed"), PAIR("owner"),    PAIR("rescue"), PAIR("fenced"),
 	PAIR("damaged"),   PAIR("bad-keys"), PAIR("kept"),   PAIR("forked"),
+	PAIR("lost-keys"),
 };
 
 #define PAIRS_END (pairs + sizeof(pairs) / sizeof(pairs[0]))
@@ -212,7 +213,7 @@ static int mend(const struct datadir *d, struct pair *p, bool trusts_copy,
 		err = mend_copy(d, p, buf_slice(&file), sum, m);
 	} else if (is_lost) {
 		tell(d, p->name, false, sum);
-		if (is_named(p, "bad-keys")) /* a scrub finds them again */
+		if (is_named(p, "bad-keys") || is_named(p, "lost-keys")) /* a scrub finds them again */
 			(void)unlinkat(d->fd, p->copy, 0);
 		else if (!copy_err || file_err == ERR_NOT_FOUND)
 			err = ERR_CORRUPT;

@@ -140,6 +140,10 @@ void kv_node_times(struct kv_node *n, struct metric_histogram *reads, struct met
 /* @fn gets each line that the steward logs while this node leads meta. */
 void kv_node_on_decision(struct kv_node *n, void (*fn)(void *ctx, const char *line), void *ctx);
 
+struct datadir;
+/* Of a stopped node: may a copy there be the only right one? In doubt, it may. */
+bool kv_node_dir_keeps_copy(const struct datadir *dir);
+
 /* Clean stop: hands leaderships over (at most @hand_over_ns), flushes, closes. @done is called on
  * the loop when all is closed; then kv_node_free. */
 void kv_node_stop(struct kv_node *n, uint64_t hand_over_ns, void (*done)(void *ctx), void *ctx);

@@ -31,6 +31,7 @@ struct copy_facts { /* their owners are the replica, the engine and the node */
 	bool stopped;	/* it neither applies nor serves */
 	bool stuck;	/* an entry has failed, so it cannot resume */
 	bool halted;	/* for a rescue */
+	bool salvaged;	/* it is halted because it gives up blocks that other copies may have */
 	bool outdated;	/* its state is from before a rescue */
 	bool leaving;	/* the node stops, or deletes this copy */
 	bool fetching;	/* a transfer to it runs */

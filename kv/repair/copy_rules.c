@@ -64,9 +64,12 @@ bool copy_may_patch(const struct copy *c)
 	return fits_patches(c) && copy_may_drop(c);
 }
 
+/* A rescue takes no stuck copy, and only a round frees one. */
 bool copy_may_mend(const struct copy *c)
 {
-	return reads_right(c) && c->is.held && !c->is.halted && !c->is.leaving && !c->is.fetching;
+	if (c->is.halted && (!c->is.salvaged || c->is.outdated))
+		return false;
+	return reads_right(c) && c->is.held && !c->is.leaving && !c->is.fetching;
 }
 
 /* Damage without a name needs a whole copy in any case, unless no peer can give one. */

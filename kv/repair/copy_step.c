@@ -58,11 +58,11 @@ static enum copy_action tick(struct copy *c, uint64_t peers, uint64_t now_ns)
 		if (can_resume(c))
 			return COPY_RESUME;
 	}
-	if (c->is.mending || c->is.fetching || c->is.leaving || c->is.halted)
+	if (c->is.mending || c->is.fetching || c->is.leaving || (c->is.halted && !c->is.salvaged))
 		return COPY_WAIT;
 	if (copy_wants_mends(c) && mends_have_turn(c, peers))
 		return now_ns >= c->mends.next_ns ? COPY_MEND : COPY_WAIT;
-	return takes_whole(c) && now_ns >= c->next_ns ? COPY_WHOLE : COPY_WAIT;
+	return takes_whole(c) && !c->is.halted && now_ns >= c->next_ns ? COPY_WHOLE : COPY_WAIT;
 }
 
 /* ---- mends ---- */
@@ -73,7 +73,7 @@ static enum copy_action catch_up(struct copy *c, uint64_t now_ns)
 	struct copy_mends *m = &c->mends;
 
 	c->source_ns = now_ns;
-	if (!copy_may_drop(c) || (!c->is.stuck && now_ns < m->stalled_ns + COPY_LOG_NS))
+	if (!copy_may_drop(c) || c->is.halted || (!c->is.stuck && now_ns < m->stalled_ns + COPY_LOG_NS))
 		return can_resume(c) ? COPY_RESUME : COPY_WAIT;
 	m->may_copy = m->patched_from == c->is.applied + 1; /* the last patch has failed */
 	m->patched_from = m->may_copy ? 0 : c->is.applied + 1;

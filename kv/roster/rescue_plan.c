@@ -1,6 +1,9 @@
 /* What becomes of each group, and of the roster. */
 #include "kv/roster/rescue_internal.h"
 
+#define GIVE_UP_ADVICE                                                                             \
+	"If only blocks of files are unreadable, first run `paxfs scrub --give-up` with the same --dead"
+
 struct kv_survivor *kv_rescue_survivor(const struct kv_rescue *r, uint32_t node)
 {
 	RESCUE_FOR_EACH(r, s)
@@ -204,7 +207,7 @@ int kv_rescue_check(const struct kv_rescue *r, struct msg *m)
 		if (!r->groups[i].heir)
 			return msg_set(m, ERR_CONDITION,
 				       "every survivor's replica of group %u is damaged: check their "
-				       "disks, and restart them", i);
+				       "disks, and restart them. " GIVE_UP_ADVICE, i);
 		if (r->groups[i].fate != KV_FATE_EMPTY)
 			continue;
 		msg_add(&list, "%s%u", list.text[0] ? "," : "", i);
@@ -214,7 +217,8 @@ int kv_rescue_check(const struct kv_rescue *r, struct msg *m)
 				return msg_set(m, ERR_CONDITION,
 					       "group %u has only a damaged copy, on node %u, that "
 					       "does not serve now: try again; or copy that node's "
-					       "directory, and give up the group with --empty %u",
+					       "directory, and give up the group with --empty %u. "
+					       GIVE_UP_ADVICE,
 					       i, s->look.node, i);
 	}
 	if (allowed)

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "kv/roster/kept.h"
 #include "kv/roster/plan/plan.h"
+#include "tools/ask/asking.h"
 #include "tools/cli/patience.h"
 #include "tools/output/progress_line.h"
 #include "tools/output/status_text.h"
@@ -28,6 +29,25 @@ static uint64_t deadline_ns(const struct steering *s)
 }
 
 /* ---- the command line ---- */
+
+bool steering_parse_set(const char *list, uint64_t min, struct kv_id_set *out)
+{
+	char word[ADDRESS_SIZE_MAX];
+	const char *rest = list;
+	bool ok = false;
+	uint64_t id;
+
+	while (address_list_next(&rest, word) && (ok = cli_parse_u64(word, min, NODES_MAX - 1, &id)))
+		out->has[id] = true;
+	return ok && !parse_list_has_gap(list);
+}
+
+int steering_take_dead(const char *command, const char *value, void *to)
+{
+	if (parse_is(value, "none") || steering_parse_set(value, 1, to))
+		return CLI_OK;
+	return cli_bad_list(command, "--dead", value, "node ids");
+}
 
 bool steering_parse_ids(const char *list, uint32_t max, uint32_t *ids, uint32_t *count)
 {
@@ -75,6 +95,33 @@ bool steering_is_late(const struct steering *s)
 static int interrupted(void)
 {
 	return cli_error(CLI_FAILED, "interrupted; the store goes on, and the same command waits again");
+}
+
+int steering_confirm(const struct steering *s, const char *deed)
+{
+	struct msg question;
+
+	if (s->agreed)
+		return CLI_OK;
+	if (!isatty(STDIN_FILENO))
+		return cli_error(CLI_FAILED, "nothing was changed: add --yes to %s", deed);
+	msg_set(&question, 0, "Type \"yes\" to %s: ", deed);
+	return cli_confirm(question.text);
+}
+
+int steering_call(const struct steering *s, uint32_t node, uint8_t type, struct slice body,
+		  uint64_t wait_ns)
+{
+	struct reach_way way = cli_way(s->session);
+	struct asking a = {way.loop, way.transport, type, body, .wait_ns = wait_ns};
+	int err;
+
+	asking_add(&a, kv_roster_node(&s->census->roster, node)->address);
+	err = asking_run(&a);
+	if (!err)
+		err = a.count > 0 ? a.items[0].err : ERR_UNREACHABLE;
+	asking_release(&a);
+	return err;
 }
 
 int steering_warn(const struct steering *s, const struct msg *warning)

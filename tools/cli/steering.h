@@ -3,6 +3,7 @@
 #ifndef PAXFS_TOOLS_CLI_STEERING_H
 #define PAXFS_TOOLS_CLI_STEERING_H
 
+#include "kv/roster/rescue_wire.h"
 #include "kv/roster/steer.h"
 #include "tools/ask/census.h"
 #include "tools/cli/cli.h"
@@ -32,9 +33,16 @@ int steering_run(struct steering *s); /* calls s->run in a fiber */
 
 /* Appends the node ids of "1,2,3" to @ids. False: it is no such list, or there are more than @max. */
 bool steering_parse_ids(const char *list, uint32_t max, uint32_t *ids, uint32_t *count);
+bool steering_parse_set(const char *list, uint64_t min, struct kv_id_set *out);
+int steering_take_dead(const char *command, const char *value, void *to); /* a kv_id_set; or "none" */
 
 /* Before copies are deleted: prints @warning, and asks at a terminal. */
 int steering_warn(const struct steering *s, const struct msg *warning);
+/* Without --yes, asks at a terminal whether to do the @deed, and fails elsewhere. */
+int steering_confirm(const struct steering *s, const char *deed);
+/* One request to a node of the roster. It tells nothing, and returns an error of base/err.h. */
+int steering_call(const struct steering *s, uint32_t node, uint8_t type, struct slice body,
+		  uint64_t wait_ns);
 int steering_ask(struct steering *s); /* until the roster has s->request */
 /* Is the node known to have a kept copy? If so, @why names it. */
 bool steering_has_kept_copy(const struct census *c, uint32_t node, struct msg *why);

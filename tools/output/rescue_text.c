@@ -110,7 +110,7 @@ static void print_shards(FILE *to, const struct kv_rescue *r)
 
 static void print_salvage(FILE *to, const struct kv_rescue *r)
 {
-	fputs("A survivor has given up damaged blocks of its log.\n", to);
+	fputs("A survivor has given up damaged blocks.\n", to);
 	for (uint32_t i = 0; i < r->roster.group_count; i++)
 		for (uint32_t k = 0; k < r->survivor_count; k++) {
 			const struct kv_look *l = &r->survivors[k].look;

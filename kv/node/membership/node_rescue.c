@@ -97,6 +97,7 @@ int kv__rescue_halt(struct kv_node *n, const struct kv_halt *h)
 		if (err)
 			return err;
 		n->rescue.halt = *h;
+		n->rescue.demanded = false;
 		kv__rescue_restrain(n);
 		kv__fetch_cancel_all(n);
 	}
@@ -134,6 +135,21 @@ int kv__rescue_demand(struct kv_node *n, uint32_t group)
 	n->rescue.demanded = true;
 	n->rescue.halt = h;
 	return store_halt(n, &h);
+}
+
+int kv__rescue_demand_now(struct kv_node *n, uint32_t group)
+{
+	const struct node_rescue before = n->rescue;
+	int err = kv__rescue_demand(n, group);
+
+	if (err) {
+		n->rescue = before;
+		return err;
+	}
+	kv__rescue_restrain(n);
+	if (kv__is_halted(n))
+		kv__fetch_cancel_all(n);
+	return 0;
 }
 
 /* ---- rosters and greetings of other rescues ---- */

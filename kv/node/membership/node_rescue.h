@@ -15,7 +15,7 @@ struct node_peer;
 struct node_rescue {
 	struct kv_halt halt;
 	uint64_t halted_below; /* as the replicas were told */
-	bool demanded;	       /* this start has made `halt` */
+	bool demanded;	       /* this process has made `halt` */
 	bool released_whole;   /* a rescue has released this process, with no salvaged copy */
 	/* Groups whose copy here has given up blocks. Empty unless the node is halted. */
 	struct kv_id_set salvaged;
@@ -28,6 +28,7 @@ void kv__rescue_restrain(struct kv_node *n);	       /* halts or frees the replic
 int kv__rescue_halt(struct kv_node *n, const struct kv_halt *h); /* ERR_STALE, ERR_BUSY, ERR_IO */
 /* In the replay: marks @group as salvaged, and halts this node until a rescue has run. */
 int kv__rescue_demand(struct kv_node *n, uint32_t group);
+int kv__rescue_demand_now(struct kv_node *n, uint32_t group); /* the same, in a running node */
 /* The token of @roster, or 0. Fences this node if it has missed that rescue. */
 uint64_t kv__rescue_meet(struct kv_node *n, struct slice roster);
 bool kv__rescue_admits(struct kv_node *n, struct slice roster); /* meets it, too */

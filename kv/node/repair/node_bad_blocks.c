@@ -30,6 +30,14 @@ static int find_member(struct kv_node *n, struct dec *d, struct node_group **out
 	return 0;
 }
 
+static uint64_t last_slot(const struct node_group *g)
+{
+	struct paxos_status log;
+
+	kv_replica_status(g->replica, env_mono_ns(g->node->env), &log);
+	return log.last;
+}
+
 static void list(struct kv_node *n, const struct kv_caller *c, struct dec *d)
 {
 	struct engine_key key = {.table = TABLE_BLOCK};
@@ -39,8 +47,10 @@ static void list(struct kv_node *n, const struct kv_caller *c, struct dec *d)
 
 	if (!err && dec_end(d) != 0)
 		err = ERR_PROTO;
-	if (!err)
+	if (!err) {
+		enc_u64(&out, last_slot(g));
 		enc_bool(&out, engine_damage(engine_of(g)).unnamed);
+	}
 	while (!err && engine_seek_bad_key(engine_of(g), &key) && key.table == TABLE_BLOCK) {
 		enc_bytes(&out, buf_slice(&key.bytes));
 		buf_add_u8(&key.bytes, 0);
@@ -83,7 +93,7 @@ static int give_up(struct kv_node *n, const struct kv_caller *c, struct dec *d)
 	struct node_group *g = NULL;
 	int err = find_member(n, d, &g);
 	struct slice key = dec_bytes(d, 2 * KEY_SIZE_MAX);
-	struct paxos_status log;
+	bool has_dead = dec_bool(d);
 	struct surrender *s;
 	struct kv_job *job;
 
@@ -91,12 +101,14 @@ static int give_up(struct kv_node *n, const struct kv_caller *c, struct dec *d)
 		return err ? err : ERR_PROTO;
 	if (!kv__has(n, KV_FEATURE_LOST_BLOCKS))
 		return ERR_LEVEL;
+	/* A member that returned with the block would apply later entries differently. */
+	if ((has_dead || kv__is_halted(n)) && kv__rescue_demand_now(n, g->id) != 0)
+		return ERR_IO;
 	if (!copy_may_mend(kv__copy(g)) || n->job_calls >= KV_JOB_CALLS_MAX)
 		return ERR_BUSY;
-	kv_replica_status(g->replica, env_mono_ns(n->env), &log);
 	s = mem_must_alloc(sizeof(*s));
 	*s = (struct surrender){g, *c, {APPLY_MEND_GIVE_UP, {TABLE_BLOCK, BUF_INIT},
-					.loss = {g->id, log.last}}};
+					.loss = {g->id, last_slot(g)}}};
 	buf_add_slice(&s->mend.key.bytes, key);
 	buf_must(&s->mend.key.bytes);
 	n->job_calls++;
@@ -124,6 +136,10 @@ bool kv__bad_blocks_request(struct kv_node *n, const struct kv_caller *c, struct
 
 	if (begins_with(body, KV_SCRUB_BAD, &d)) {
 		list(n, c, &d);
+		return true;
+	}
+	if (slice_eq(body, slice_str(KV_SCRUB_LOST))) {
+		kv__lost_blocks_list(n, c);
 		return true;
 	}
 	if (!begins_with(body, KV_SCRUB_GIVE_UP, &d))

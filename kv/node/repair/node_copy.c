@@ -45,6 +45,7 @@ const struct copy *kv__copy(const struct node_group *g)
 		.stopped = kv_replica_refused(g->replica, NULL) != 0,
 		.stuck = kv_replica_is_stuck(g->replica),
 		.halted = kv__is_halted(n),
+		.salvaged = n->rescue.salvaged.has[g->id],
 		.outdated = g->founding || s.epoch < n->roster.rescue.epoch,
 		.leaving = n->stopping || n->closed || g->membership.retiring,
 		.fetching = g->transfer.fetch != NULL,
@@ -127,6 +128,30 @@ void kv__copies_load(struct kv_node *n)
 bool kv__copies_may_be_kept(const struct kv_node *n)
 {
 	return datadir_has(&n->dir, KEPT) || datadir_has(&n->dir, "forked");
+}
+
+/* The file `forked` begins with a number, and then lists the groups. */
+bool kv_node_dir_keeps_copy(const struct datadir *dir)
+{
+	struct buf b = BUF_INIT;
+	struct dispute dispute = {0};
+	struct dec d;
+	int err = datadir_read(dir, "forked", &b, NULL);
+	bool keeps = err && err != ERR_NOT_FOUND;
+
+	if (!err) {
+		dec_init(&d, buf_slice(&b));
+		(void)dec_u64(&d);
+		keeps = d.err || dec_rest(&d).len > 0;
+	}
+	err = datadir_read(dir, KEPT, &b, NULL);
+	for (dec_init(&d, buf_slice(&b)); !err && dec_rest(&d).len > 0; err = d.err) {
+		(void)dec_u64(&d);
+		dispute_decode(&d, &dispute);
+		keeps |= dispute_keeps(&dispute);
+	}
+	buf_release(&b);
+	return keeps || (err && err != ERR_NOT_FOUND);
 }
 
 /* ---- disputes ---- */

@@ -130,6 +130,7 @@ int kv__repair_load(struct kv_node *n, struct msg *m)
 		if (n->groups[i] && engine_lacks_files(kv_apply_engine(n->list[i]->apply)))
 			stop_for_copy(n->list[i], "a file in blocks/ is missing", &t);
 	kv__bad_keys_load(n);
+	kv__lost_blocks_load(n);
 	kv__repair_soon(n);
 	return err == ERR_NOT_FOUND ? 0 : err;
 }

@@ -24,6 +24,7 @@ struct scrub_check {
 	uint64_t budget, read; /* of a step; budget 0 ends the check */
 	struct kv_scrub_place from;
 	struct kv_scrub_vote vote;
+	struct buf lost; /* the keys of its lost blocks */
 };
 
 static void on_timer(struct env_timer *t)
@@ -204,6 +205,8 @@ static void step_done(struct work_item *w)
 		n->scrub.step_ns += c->read * NS_PER_S / n->cfg.scrub_rate;
 	if (!c->check && c->vote.kind == KV_VOTE_UNREADABLE)
 		end_behind_bad_key(c);
+	if (!c->check && c->vote.kind == KV_VOTE_DIGEST)
+		kv__lost_blocks_checked(c->group, &c->from, &c->vote.end, &c->lost);
 	if (!c->check && !c->stale && !kv__mend_takes_vote(c->group, &c->vote))
 		kv__scrub_send(c->group, &c->vote);
 	c->stale |= !c->check;
@@ -223,6 +226,7 @@ static void drop_stale(struct kv_node *n)
 		}
 		*at = c->next;
 		engine_check_free(c->check);
+		buf_release(&c->lost);
 		mem_free(c);
 	}
 }
@@ -273,6 +277,7 @@ static void queue_check(struct node_group *g, const struct kv_scrub_vote *tally,
 	c->group = g;
 	c->check = job->check;
 	job->check = NULL;
+	engine_check_show(c->check, kv__lost_blocks_see, &c->lost);
 	c->from = *from;
 	c->vote = *tally;
 	send_beat(g, c->vote.id);
@@ -491,6 +496,8 @@ void kv__scrub_free(struct kv_node *n)
 	kv__tally_free(n);
 	env_timer_cancel(n->env, &n->scrub.timer);
 	drop_stale(n);
-	for (uint32_t i = 0; i < n->group_count; i++)
+	for (uint32_t i = 0; i < n->group_count; i++) {
 		mem_free(n->list[i]->scrub.scrubber);
+		buf_release(&n->list[i]->scrub.lost);
+	}
 }

@@ -27,6 +27,7 @@ struct node_scrub {
 	uint64_t read_bytes, findings;
 	struct node_tally tally;
 	uint64_t stale_ns; /* wall clock, when this start found old block files; or 0 */
+	bool lost_unsaved; /* the file `lost-keys` */
 };
 
 enum stale_stage { STALE_NEW, STALE_ASKED, STALE_SCRUBBING, STALE_CHECKED };
@@ -38,6 +39,7 @@ struct group_scrub {
 	bool counts; /* the last CHECK did */
 	enum stale_stage stale;
 	uint64_t stale_ask_ns; /* of the next request for a scrub */
+	struct buf lost;       /* the keys of its lost blocks, in order: enc_bytes */
 };
 
 void kv__scrub_load(struct node_group *g); /* before its first job */
@@ -54,6 +56,14 @@ void kv__scrub_free(struct kv_node *n); /* after the threads have ended */
 void kv__stale_blocks_load(struct kv_node *n);
 void kv__stale_blocks_tend(struct kv_node *n);
 void kv__stale_blocks_follow(struct node_group *g, const struct kv_scrub *r); /* of each CHECK */
+
+/* ---- node_lost_blocks.c ---- */
+void kv__lost_blocks_see(void *found, struct slice key, struct slice value); /* into a struct buf */
+/* The keys that a check has @found replace those of its range. */
+void kv__lost_blocks_checked(struct node_group *g, const struct kv_scrub_place *from,
+			     const struct kv_scrub_place *end, const struct buf *found);
+void kv__lost_blocks_load(struct kv_node *n);
+void kv__lost_blocks_list(struct kv_node *n, const struct kv_caller *c); /* for KV_SCRUB_LOST */
 
 /* ---- node_scrub_status.c ---- */
 void kv__scrub_log(struct node_group *g, const struct kv_scrub *was, const struct kv_scrub *is);

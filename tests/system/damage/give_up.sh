@@ -42,8 +42,11 @@ new_store() { # new_store NODES
 
 test_a_sound_store_gives_nothing_up() {
 	exits 2 'goes with none of' px scrub --give-up --wait
+	exits 2 'needs --give-up' px scrub --dead 2
 	new_store 1
 	exits 0 'no unreadable block is known' px scrub --give-up --yes
+	exits 1 'node 1 is not dead' px scrub --give-up --dead 1 --yes
+	exits 1 'there is no node 7' px scrub --give-up --dead 7 --yes
 	px access grant mount reader --make-key "$T/reader.key"
 	PAXFS_KEY_FILE=$T/reader.key exits 1 'role mount, which may not' px scrub --give-up --yes
 }
@@ -70,16 +73,26 @@ test_the_page_gives_up_the_blocks_of_a_last_copy() {
 	px get projects/note --at before | cmp - "$T/old-note"
 	exits 1 damaged px get projects/deleted --at before
 }
+scrub_names_the_losses() { # scrub_names_the_losses OPTION...
+	{ px scrub "$@" -o json || true; } | jq -e '.lost_blocks == 3 and .unreadable.blocks_without_path == 1 and
+		(.unreadable.files | map(.path) | sort) == ["projects/note", "projects/video"]'
+}
 test_the_loss_outlasts_a_crash_and_new_copies() {
 	endpoints
+	soon scrub_names_the_losses --wait -t 60
+	soon test -e "$T/data/n1/lost-keys.copy"
 	node_kill 1
 	serve 1
+	soon scrub_names_the_losses --status
 	for n in 2 3; do join $n; done
 	px balance --replicas 3
 	soon all_on 1,2,3
 	soon px groups lead 1 2
 	only_one_block_is_lost "$MNT"
-	soon exits 0 'no damage found' px scrub --wait -t 60
+	node_kill 1
+	soon scrub_names_the_losses --wait -t 60 # by the new copies alone
+	serve 1
+	soon exits 1 'groups; 3 blocks are lost until' px scrub --wait -t 60
 }
 test_a_released_mount_gets_eio() {
 	endpoints
@@ -99,6 +112,9 @@ test_only_whole_blocks_can_be_overwritten() {
 	block_of "$T/video" $BAD of="$MNT/projects/video" seek=$BAD conv=notrunc,fsync
 	cp "$T/note" "$MNT/projects/note"
 	for name in video note; do stored_as "$T/$name" "$MNT/projects/$name"; done
+	soon exits 1 '^unreadable blocks of snapshots.*: 2 .*groups; 2 blocks are lost' px scrub --wait -t 60
+	px snapshot rm before
+	soon exits 0 'no damage found' px scrub --wait -t 60
 	type_page recover/damaged-data 'Give up unreadable blocks' 4
 	px fsck
 }
@@ -146,9 +162,67 @@ test_three_copies_lose_a_block_together() {
 	flip_data 3 "$T/video" 300000
 	serve 3
 	soon exits 0 '1 block is given up' px scrub --give-up --yes
-	soon exits 0 'no damage found' px scrub --wait -t 60
+	soon exits 1 'groups; 1 block is lost until' px scrub --wait -t 60
 	"$PROG/replicasame" "$EP" 60
 	faulty_mount
 	only_one_block_is_lost "$MNT"
+}
+write_into_the_block() { dd if=/dev/zero bs=1 count=1 seek=300000 conv=notrunc,fsync "$@"; }
+node_1_goes_on_alone() {
+	exits 1 'scrub +--give-up. +with +the +same +--dead' px rescue --dead 2,3 --yes
+	exits 1 'node [23] does not answer.*--dead' px scrub --give-up --dead 2 --yes
+	type_page recover/damaged-data 'If members are lost for good' '[1-3]' 's/scrub --wait$/& || true/'
+	grep '1 block of projects/video' "$T/said"
+	wait $writer || true # the rescue has ended its session
+	soon stored_as "$T/sound" "$MNT/projects/sound"
+	only_one_block_is_lost "$MNT"
+}
+test_a_stuck_survivor_is_rescued() {
+	new_store 3
+	px balance --off
+	faulty_mount
+	flushed 1 2 3
+	soon px groups lead 1 1
+	for n in 1 2 3; do flip_data $n "$T/video" 300000; done
+	write_into_the_block of="$MNT/projects/video" &
+	writer=$!
+	soon exits 2 'node 1 has a damaged copy of group 1, and waits' px health --all
+	for n in 2 3; do node_kill $n; done
+	node_1_goes_on_alone
+}
+# The write is only in the log of node 1, so the rescue is the first to apply it.
+test_a_rescue_that_gets_stuck_goes_on() {
+	local file
+	new_store 3
+	px balance --off
+	faulty_mount
+	flushed 1 2 3
+	soon px groups lead 1 1
+	flip_data 1 "$T/video" 300000
+	exec {file}<>"$MNT/projects/video"
+	for n in 2 3; do node_kill $n; done
+	write_into_the_block >&"$file" &
+	writer=$!
+	exec {file}>&-
+	soon exits 2 'no leader|no majority' px health --all
+	exits 1 'rescue is unfinished' px rescue --dead 2,3 --yes
+	node_1_goes_on_alone
+}
+test_a_dead_member_that_returns_joins_no_other_state() {
+	new_store 3
+	px balance --off
+	join 4
+	flushed 1 2 3
+	node_kill 3 TERM
+	for n in 1 2; do flip_data $n "$T/video" 300000; done
+	exits 1 damaged px get projects/video -t 60
+	node_kill 2
+	soon exits 0 '1 block is given up' px scrub --give-up --dead 2,3 --yes
+	node_kill 1
+	for n in 1 3; do serve $n; done
+	exits 0 'salvaged copy of node 1' px rescue --dead 2 --yes
+	soon all_on '1, 3, 4'
+	"$PROG/replicasame" "$EP" 60
+	px get projects/sound | cmp - "$T/sound"
 }
 run_tests

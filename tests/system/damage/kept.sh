@@ -119,6 +119,11 @@ test_no_advice_deletes_its_directory() {
 	exits 1 'node 3 differs.*keep its directory' px nodes forget 3
 	node_kill 3
 	soon exits 0 'is forgotten $' px nodes forget 3
+	cp -a "$T/data/n3" "$T/n3"
+	exits 1 'nothing is deleted: a copy in .* differs' leave_as_node_3 --delete-data
+	diff -r -x paxfs-left "$T/n3" "$T/data/n3"
+	exits 0 'deleted the data' leave_as_node_3 --delete-data --force
+	cp -aT "$T/n3" "$T/data/n3"
 	for n in 1 2 4; do node_kill $n; done
 	serve 3
 	px rescue --dead 1,2,4 --empty 0 --yes

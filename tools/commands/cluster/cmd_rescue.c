@@ -1,8 +1,8 @@
 /* `paxfs rescue`: a store that has lost a majority for good goes on with its survivors. */
 #include <unistd.h>
 
-#include "base/address_list.h"
 #include "base/err.h"
+#include "tools/cli/steering.h"
 #include "tools/commands/commands.h"
 #include "tools/output/rescue_text.h"
 
@@ -119,29 +119,11 @@ static int run(struct cli_session *s, void *ctx)
 	return rc;
 }
 
-static bool parse_ids(const char *list, uint64_t min, struct kv_id_set *out)
-{
-	char word[ADDRESS_SIZE_MAX];
-	const char *rest = list;
-	bool ok = false;
-	uint64_t id;
-
-	while (address_list_next(&rest, word) && (ok = cli_parse_u64(word, min, NODES_MAX - 1, &id)))
-		out->has[id] = true;
-	return ok && !parse_list_has_gap(list);
-}
-
-static int take_dead(const char *command, const char *value, void *to)
-{
-	if (parse_is(value, "none") || parse_ids(value, 1, to))
-		return CLI_OK;
-	return cli_bad_list(command, "--dead", value, "node ids");
-}
-
 static int take_empty(const char *command, const char *value, void *to)
 {
-	return parse_ids(value, 0, to) ? CLI_OK
-				       : cli_bad_list(command, "--empty", value, "group numbers");
+	if (steering_parse_set(value, 0, to))
+		return CLI_OK;
+	return cli_bad_list(command, "--empty", value, "group numbers");
 }
 
 int cmd_rescue(int argc, char **argv)
@@ -151,7 +133,7 @@ int cmd_rescue(int argc, char **argv)
 		{"-d, --dead ID,ID",
 		 "the nodes to give up; they can never come back.\n"
 		 "\"none\" ends a salvage without giving up a node",
-		 .set = &a.has_dead, .take = take_dead, .to = &a.cfg.dead},
+		 .set = &a.has_dead, .take = steering_take_dead, .to = &a.cfg.dead},
 		{"-E, --empty GROUP,...", "start these groups empty if no survivor has a copy",
 		 .take = take_empty, .to = &a.cfg.empty},
 		{"-n, --dry-run", "only show what may be lost", .set = &a.dry_run},

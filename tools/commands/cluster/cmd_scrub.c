@@ -17,16 +17,17 @@
 #include "tools/output/table.h"
 
 static const char help[] =
-	"usage: paxfs scrub [--wait | --status | --recount | --give-up] [--yes]\n\n"
+	"usage: paxfs scrub [--wait | --status | --recount | --give-up [--dead ID,ID]]\n"
+	"                   [--yes]\n\n"
 	"Reads all copies of all data from the disks, and compares them. The store repairs\n"
 	"a damaged copy from the sound ones. It also scrubs by itself, once a week.\n"
 	"Each node also checks its log and small files, and writes damaged ones anew.\n"
 	"The findings name the files with blocks that no running node can read.\n"
 	"If a scrub is running already, this command starts no other.\n\n";
 static const char epilog[] =
-	"With --wait or --status, the exit status is 1 if a copy is still damaged, or was\n"
-	"not checked. With --recount, it is 1 if a copy was not counted. With --give-up, it\n"
-	"is 1 if a copy has further damage.\n";
+	"With --wait or --status, the exit status is 1 if a copy is still damaged or was not\n"
+	"checked, or if a lost block is still in use. With --recount, it is 1 if a copy was\n"
+	"not counted. With --give-up, it is 1 if a copy has further damage.\n";
 
 struct scrubbed { /* a group */
 	struct kv_scrub record;
@@ -180,6 +181,7 @@ struct sums {
 	uint32_t repaired, damaged, missed; /* copies */
 	uint32_t suspects;		    /* damaged in the last scrub, and not judged again */
 	uint32_t only_copies, outvoted;	    /* of the damaged ones */
+	uint32_t lost;			    /* blocks that were given up */
 	struct scrub_files files;
 	bool has_damage[GROUPS_MAX];
 };
@@ -330,7 +332,7 @@ static void sum_up(const struct steering *s, const struct sums *sum, struct msg 
 	if (sum->running)
 		msg_add(m, ", of which %u still run%s", sum->running, sum->running == 1 ? "s" : "");
 	if (sum->repaired + sum->damaged + sum->suspects + sum->missed + reported == 0 &&
-	    sum->files.rewritten + sum->files.damaged == 0)
+	    sum->files.rewritten + sum->files.damaged + sum->lost == 0)
 		msg_add(m, "; no damage found");
 	add_copies(m, sum->repaired, "damaged copy is repaired", "damaged copies are repaired");
 	add_copies(m, sum->files.rewritten, "file is written anew", "files are written anew");
@@ -339,6 +341,8 @@ static void sum_up(const struct steering *s, const struct sums *sum, struct msg 
 	add_copies(m, sum->damaged, "copy is still damaged", "copies are still damaged");
 	add_copies(m, sum->suspects, "copy was left damaged by the last scrub",
 		   "copies were left damaged by the last scrub");
+	add_copies(m, sum->lost, "block is lost until its file or snapshot is replaced or deleted",
+		   "blocks are lost until their files and snapshots are replaced or deleted");
 	if (reported > sum->damaged + sum->repaired)
 		add_copies(m, reported, "copy reports damage", "copies report damage");
 	if (sum->only_copies)
@@ -351,17 +355,20 @@ static void sum_up(const struct steering *s, const struct sums *sum, struct msg 
 		msg_add(m, ". See `paxfs health`, and scrub again when all nodes are up");
 }
 
-static json_t *list_unreadable(struct steering *s, const struct sums *sum)
+static json_t *list_unreadable(struct steering *s, struct sums *sum)
 {
 	const struct scrubbing *x = s->ctx;
-	struct bad_blocks *groups = mem_must_alloc(x->count * sizeof(*groups));
+	struct bad_blocks *groups = mem_must_alloc((x->count + 1) * sizeof(*groups));
 	json_t *list;
 
 	for (uint32_t i = 0; i < x->count; i++)
 		if (sum->has_damage[i])
-			bad_blocks_find(s, i, &groups[i]);
-	list = scrub_paths(s, groups, x->count);
-	bad_blocks_free(groups, x->count);
+			bad_blocks_find(s, i, &(struct kv_id_set){0}, &groups[i]);
+	if (census_has(s->census, KV_FEATURE_LOST_BLOCKS))
+		bad_blocks_find_lost(s, &groups[x->count]);
+	sum->lost = groups[x->count].count;
+	list = scrub_paths(s, groups, x->count + 1);
+	bad_blocks_free(groups, x->count + 1);
 	return list;
 }
 
@@ -384,14 +391,15 @@ static int tell(struct steering *s)
 	else
 		msg_add(&m, "the scrub has begun; `paxfs scrub --status` shows how far it is");
 	rc = steering_tell(s,
-			   json_pack("{s:b, s:I, s:o, s:o, s:o, s:o*, s:o*}", "running",
+			   json_pack("{s:b, s:I, s:o, s:o, s:o, s:o*, s:o*, s:i}", "running",
 				     sum.running + sum.files.running > 0, "checked_bytes",
 				     (json_int_t)sum.bytes, "groups", groups, "findings", findings,
-				     "files", files, "tallies", tallies, "unreadable", unreadable),
+				     "files", files, "tallies", tallies, "unreadable", unreadable,
+				     "lost_blocks", (int)sum.lost),
 			   "%s", m.text);
 	if (sum.unsettled)
 		return CLI_UNREACHABLE;
-	if (sum.files.damaged)
+	if (sum.files.damaged || sum.lost)
 		return CLI_FAILED;
 	return judges && sum.damaged + sum.missed + sum.suspects > 0 ? CLI_FAILED : rc;
 }
@@ -420,7 +428,8 @@ static int run(struct steering *s)
 int cmd_scrub(int argc, char **argv)
 {
 	struct steering s = {.run = run};
-	bool recounts = false, gives_up = false;
+	bool recounts = false, gives_up = false, has_dead = false;
+	struct kv_id_set dead = {0};
 	const struct cli_option options[] = {
 		{"-w, --wait", "show the progress, and then the findings", .set = &s.waits},
 		{"--status", "start nothing; show the running or the last scrub", .set = &s.looks},
@@ -432,6 +441,9 @@ int cmd_scrub(int argc, char **argv)
 		 "start no scrub; accept the loss of the blocks that no\n"
 		 "member can read, so that their groups can be copied",
 		 .set = &gives_up},
+		{"--dead ID,ID", "with --give-up: nodes that are lost for good; the store\n"
+				 "then needs `paxfs rescue`",
+		 .set = &has_dead, .take = steering_take_dead, .to = &dead},
 		{"-y, --yes", "recount despite missing nodes; give up without asking",
 		 .set = &s.agreed},
 		{0}};
@@ -448,8 +460,12 @@ int cmd_scrub(int argc, char **argv)
 		return cli_usage("scrub", "--give-up goes with none of --wait, --status and --recount");
 	if (s.agreed && !recounts && !gives_up)
 		return cli_usage("scrub", "--yes needs --recount or --give-up");
-	if (gives_up)
+	if (has_dead && !gives_up)
+		return cli_usage("scrub", "--dead needs --give-up");
+	if (gives_up) {
 		s.run = scrub_give_up;
+		s.ctx = has_dead ? &dead : NULL;
+	}
 	if (recounts) {
 		s.run = scrub_recount;
 		s.waits = true;

@@ -1,12 +1,9 @@
 #include "tools/commands/cluster/groups_discard.h"
 
-#include <unistd.h>
-
 #include "base/err.h"
 #include "kv/roster/kept.h"
 #include "kv/scrub_wire.h"
 #include "kv/wire.h"
-#include "tools/ask/asking.h"
 #include "tools/ask/map_check.h"
 
 static bool has_source(const struct census *c, uint32_t group, uint32_t node)
@@ -82,17 +79,11 @@ static int confirm(const struct steering *s)
 {
 	cli_error(CLI_OK, "warning: data of group %u that only node %u has will be lost for good",
 		  s->request.group, s->request.node);
-	if (s->agreed)
-		return CLI_OK;
-	if (!isatty(STDIN_FILENO))
-		return cli_error(CLI_FAILED, "nothing was changed: add --yes to discard this copy");
-	return cli_confirm("Type \"yes\" to discard this copy: ");
+	return steering_confirm(s, "discard this copy");
 }
 
 static int tell_node(struct steering *s)
 {
-	struct reach_way way = cli_way(s->session);
-	struct asking a = {way.loop, way.transport, KV_SCRUB, .wait_ns = way.wait_ns};
 	struct buf body = BUF_INIT;
 	int err;
 
@@ -100,12 +91,7 @@ static int tell_node(struct steering *s)
 	enc_u64(&body, s->request.group);
 	enc_u64(&body, s->request.node);
 	buf_must(&body);
-	a.body = buf_slice(&body);
-	asking_add(&a, kv_roster_node(&s->census->roster, s->request.node)->address);
-	err = asking_run(&a);
-	if (!err)
-		err = a.count > 0 ? a.items[0].err : ERR_UNREACHABLE;
-	asking_release(&a);
+	err = steering_call(s, s->request.node, KV_SCRUB, buf_slice(&body), cli_way(s->session).wait_ns);
 	buf_release(&body);
 	if (err == ERR_CONDITION)
 		return cli_error(CLI_FAILED, "node %u has the only copy, or waits for a rescue",

@@ -1,14 +1,11 @@
 /* One member gives up exactly the keys that the operator was asked about. Other members then take
- * the lost blocks from it, so that all copies stay equal. */
+ * the lost blocks from it, so that all copies stay equal; with dead members, a rescue sees to that. */
 #include "tools/commands/cluster/scrub_give_up.h"
-
-#include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/bad_blocks_wire.h"
 #include "kv/wire.h"
-#include "tools/ask/asking.h"
 #include "tools/commands/cluster/scrub_paths.h"
 
 #define RECOVERY_NS (30 * NS_PER_S) /* a member asks for mends at least every 8 s */
@@ -17,7 +14,7 @@
 struct loss {
 	struct bad_blocks *groups;
 	uint32_t group_count, found, given_up;
-	uint64_t deadline_ns;
+	const struct kv_id_set *dead; /* NULL without --dead */
 };
 
 static uint64_t now_ns(const struct steering *s)
@@ -25,12 +22,15 @@ static uint64_t now_ns(const struct steering *s)
 	return env_mono_ns(loop_env(s->session->loop));
 }
 
-static bool has_stage(const struct census *c, uint32_t group, bool (*fits)(enum kv_repair))
+/* A halted member gives its lost blocks to no other. */
+static bool has_stage(const struct census *c, uint32_t group, const struct bad_blocks *b,
+		      bool (*fits)(enum kv_repair))
 {
 	const struct kv_members *m = &c->roster.groups[group].members;
 
 	for (const uint32_t *id = m->ids; id < m->ids + m->count; id++)
-		if (c->survey.of[*id] && fits(kv_report_group(c->survey.of[*id], group)->repair))
+		if (c->survey.of[*id] && (!b->has_dead || *id == b->member) &&
+		    fits(kv_report_group(c->survey.of[*id], group)->repair))
 			return true;
 	return false;
 }
@@ -52,26 +52,40 @@ static uint32_t count_groups(const struct steering *s, bool (*fits)(enum kv_repa
 	uint32_t count = 0;
 
 	for (uint32_t i = 0; i < x->group_count; i++)
-		count += x->groups[i].count > 0 && has_stage(s->census, i, fits);
+		count += x->groups[i].count > 0 && has_stage(s->census, i, &x->groups[i], fits);
 	return count;
+}
+
+static int check_dead(const struct census *c, const struct kv_id_set *dead)
+{
+	for (uint32_t id = 1; id < NODES_MAX; id++) {
+		if (dead->has[id] && !kv_roster_node(&c->roster, id))
+			return cli_error(CLI_FAILED, "there is no node %u: see `paxfs nodes`", id);
+		if (dead->has[id] && c->survey.of[id])
+			return cli_error(CLI_FAILED, "nothing was changed: node %u is not dead", id);
+	}
+	return CLI_OK;
 }
 
 static int find(struct steering *s, struct loss *x)
 {
-	for (uint32_t i = 0; i < x->group_count; i++) {
+	int rc = x->dead ? check_dead(s->census, x->dead) : CLI_OK;
+
+	for (uint32_t i = 0; rc == CLI_OK && i < x->group_count; i++) {
 		struct bad_blocks *b = &x->groups[i];
 
-		bad_blocks_find(s, i, b);
+		bad_blocks_find(s, i, x->dead ? x->dead : &(struct kv_id_set){0}, b);
 		if (b->err == ERR_ACCESS || b->err == ERR_INTERRUPTED)
 			return cli_failure(s->session, b->err, &(struct msg){""});
 		if (b->err || (b->absent && b->count > 0))
 			return cli_error(CLI_FAILED,
 					 "nothing was changed: node %u does not answer, and its copy of "
-					 "group %u may have the blocks. Start that node",
+					 "group %u may have the blocks. Start that node; only if it is "
+					 "lost for good, name it with --dead",
 					 b->absent, i);
 		x->found += b->count;
 	}
-	return CLI_OK;
+	return rc;
 }
 
 static int confirm(const struct steering *s, const struct loss *x)
@@ -80,47 +94,35 @@ static int confirm(const struct steering *s, const struct loss *x)
 		  "warning: %u block%s will be lost for good. If a cable or controller may be at "
 		  "fault, check that first",
 		  x->found, x->found == 1 ? "" : "s");
-	if (s->agreed)
-		return CLI_OK;
-	if (!isatty(STDIN_FILENO))
-		return cli_error(CLI_FAILED, "nothing was changed: add --yes to give up these blocks");
-	return cli_confirm("Type \"yes\" to give up these blocks: ");
+	if (x->dead)
+		cli_error(CLI_OK, "warning: the dead nodes may have sound copies, and the store may "
+				  "then wait for `paxfs rescue`");
+	return steering_confirm(s, "give up these blocks");
 }
 
 /* While the operator thought it over, a member may have gone, or got its cable back. */
 static int find_again(struct steering *s, const struct loss *x)
 {
 	struct loss now = {.groups = mem_must_alloc(x->group_count * sizeof(*x->groups)),
-			   .group_count = x->group_count};
+			   .group_count = x->group_count, .dead = x->dead};
 	int rc = census_refresh(s->census) == 0
 			 ? find(s, &now)
 			 : cli_error(CLI_UNREACHABLE, "nothing was changed: no node answers");
 
-	for (uint32_t i = 0; rc == CLI_OK && i < x->group_count; i++)
+	for (uint32_t i = 0; rc == CLI_OK && i < x->group_count; i++) {
+		x->groups[i].member = now.groups[i].member;
+		x->groups[i].has_dead = now.groups[i].has_dead;
 		if (!slice_eq(buf_slice(&now.groups[i].keys), buf_slice(&x->groups[i].keys)))
 			rc = cli_error(CLI_FAILED,
 				       "nothing was changed: group %u has other unreadable blocks now. "
 				       "Run the command again", i);
+	}
 	bad_blocks_free(now.groups, now.group_count);
 	return rc;
 }
 
-static int call(struct steering *s, uint32_t node, uint8_t type, struct slice body)
-{
-	struct reach_way way = cli_way(s->session);
-	struct asking a = {way.loop, way.transport, type, body, .wait_ns = RECOVERY_NS};
-	int err;
-
-	asking_add(&a, kv_roster_node(&s->census->roster, node)->address);
-	err = asking_run(&a);
-	if (!err)
-		err = a.count > 0 ? a.items[0].err : ERR_UNREACHABLE;
-	asking_release(&a);
-	return err;
-}
-
 /* A member is busy while it asks another one for a whole copy. */
-static int give_up_key(struct steering *s, uint32_t group, uint32_t node, struct slice key)
+static int give_up_key(struct steering *s, uint32_t group, const struct bad_blocks *b, struct slice key)
 {
 	uint64_t deadline_ns = now_ns(s) + RECOVERY_NS;
 	struct buf body = BUF_INIT;
@@ -129,9 +131,10 @@ static int give_up_key(struct steering *s, uint32_t group, uint32_t node, struct
 	buf_add_slice(&body, slice_str(KV_SCRUB_GIVE_UP));
 	enc_u64(&body, group);
 	enc_bytes(&body, key);
+	enc_bool(&body, b->has_dead);
 	buf_must(&body);
 	do
-		err = call(s, node, KV_SCRUB, buf_slice(&body));
+		err = steering_call(s, b->member, KV_SCRUB, buf_slice(&body), RECOVERY_NS);
 	while (err == ERR_BUSY && now_ns(s) < deadline_ns && fiber_sleep(RETRY_NS) == 0);
 	buf_release(&body);
 	return err;
@@ -145,12 +148,12 @@ static int give_up(struct steering *s, struct loss *x, uint32_t group)
 	int err = 0;
 
 	for (dec_init(&d, buf_slice(&b->keys)); !err && dec_rest(&d).len > 0;) {
-		err = give_up_key(s, group, b->member, dec_bytes(&d, UINT16_MAX));
+		err = give_up_key(s, group, b, dec_bytes(&d, UINT16_MAX));
 		x->given_up += !err;
 		err = err == ERR_STALE ? 0 : err;
 	}
 	if (!err && b->count > 0)
-		err = call(s, b->member, KV_FLUSH, (struct slice){0});
+		err = steering_call(s, b->member, KV_FLUSH, (struct slice){0}, RECOVERY_NS);
 	if (!err)
 		return CLI_OK;
 	return cli_error(cli_exit_code(err),
@@ -158,12 +161,17 @@ static int give_up(struct steering *s, struct loss *x, uint32_t group)
 			 b->member, group, err_text(err));
 }
 
-static int look(struct steering *s, struct msg *text)
+/* steering_await() would need a majority. */
+static int await_recovery(struct steering *s)
 {
-	const struct loss *x = s->ctx;
+	uint64_t deadline_ns = now_ns(s) + RECOVERY_NS;
+	int err;
 
-	msg_add(text, "waiting for the copies to recover");
-	return count_groups(s, is_damaged) && now_ns(s) < x->deadline_ns ? STEERING_GO_ON : CLI_OK;
+	while ((err = census_refresh(s->census)) != ERR_INTERRUPTED && now_ns(s) < deadline_ns &&
+	       (err || count_groups(s, is_damaged) > 0))
+		if ((err = fiber_sleep(RETRY_NS)) != 0)
+			break;
+	return err ? cli_failure(s->session, err, &(struct msg){""}) : CLI_OK;
 }
 
 static int tell(struct steering *s, const struct loss *x, json_t *files)
@@ -175,8 +183,10 @@ static int tell(struct steering *s, const struct loss *x, json_t *files)
 	if (x->found == 0)
 		msg_add(&m, "no unreadable block is known; `paxfs scrub --wait` looks for them");
 	else
-		msg_add(&m, "%u block%s given up: restore or delete the files, and scrub again",
-			x->given_up, x->given_up == 1 ? " is" : "s are");
+		msg_add(&m, "%u block%s given up: %s", x->given_up, x->given_up == 1 ? " is" : "s are",
+			x->dead ? "now run `paxfs rescue` with the same --dead. Afterwards, `paxfs "
+				  "scrub --wait` names the files"
+				: "restore or delete the files, and scrub again");
 	if (damaged)
 		msg_add(&m, ". %u group%s further damage, or still recover%s: see `paxfs health`",
 			damaged, damaged == 1 ? " has" : "s have", damaged == 1 ? "s" : "");
@@ -186,21 +196,20 @@ static int tell(struct steering *s, const struct loss *x, json_t *files)
 	return damaged ? CLI_FAILED : rc;
 }
 
-/* A copy that is stuck at a write shows its files only afterwards. */
+/* A copy that is stuck at a write shows its files only afterwards; without a majority, none does. */
 static int run(struct steering *s, struct loss *x)
 {
 	bool names_later = count_groups(s, cannot_serve) > 0;
-	json_t *files = names_later ? NULL : scrub_paths(s, x->groups, x->group_count);
+	json_t *files = names_later || x->dead ? NULL : scrub_paths(s, x->groups, x->group_count);
 	int rc = x->found ? confirm(s, x) : CLI_OK;
 
 	if (rc == CLI_OK && x->found)
 		rc = find_again(s, x);
 	for (uint32_t i = 0; rc == CLI_OK && i < x->group_count; i++)
 		rc = give_up(s, x, i);
-	x->deadline_ns = now_ns(s) + RECOVERY_NS;
 	if (rc == CLI_OK)
-		rc = steering_await(s, look);
-	if (names_later && x->given_up > 0)
+		rc = await_recovery(s);
+	if (names_later && !x->dead && x->given_up > 0)
 		files = scrub_paths(s, x->groups, x->group_count);
 	if (rc == CLI_OK)
 		rc = tell(s, x, files);
@@ -210,7 +219,7 @@ static int run(struct steering *s, struct loss *x)
 
 int scrub_give_up(struct steering *s)
 {
-	struct loss x = {.group_count = s->census->roster.group_count};
+	struct loss x = {.group_count = s->census->roster.group_count, .dead = s->ctx};
 	struct msg m = {""};
 	int rc;
 

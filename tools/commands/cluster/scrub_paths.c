@@ -35,11 +35,8 @@ static json_int_t count_up(json_t *counts, const void *key, size_t len)
 
 /* ---- the blocks ---- */
 
-static void take_keys(struct bad_blocks *b, struct slice answer, json_t *seen, uint32_t copies)
+static void take_keys(struct bad_blocks *b, struct dec d, json_t *seen, uint32_t copies)
 {
-	struct dec d;
-
-	dec_init(&d, answer);
 	b->has_other_damage |= dec_bool(&d);
 	while (!d.err && dec_rest(&d).len > 0) {
 		struct slice key = dec_bytes(&d, UINT16_MAX);
@@ -52,7 +49,27 @@ static void take_keys(struct bad_blocks *b, struct slice answer, json_t *seen, u
 	buf_must(&b->keys);
 }
 
-void bad_blocks_find(struct steering *s, uint32_t group, struct bad_blocks *b)
+static void find_silent(const struct census *c, const struct kv_members *m,
+			const struct kv_id_set *dead, struct bad_blocks *b)
+{
+	for (const uint32_t *id = m->ids; id < m->ids + m->count; id++) {
+		b->has_dead |= dead->has[*id];
+		if (!c->survey.of[*id] && !dead->has[*id])
+			b->absent = *id;
+	}
+}
+
+/* A rescue may add entries from other logs. They must count as written before the loss. */
+static void choose_member(struct bad_blocks *b, uint32_t id, uint64_t last, uint64_t *longest)
+{
+	if (b->member && last <= *longest)
+		return;
+	b->member = id;
+	*longest = last;
+}
+
+void bad_blocks_find(struct steering *s, uint32_t group, const struct kv_id_set *dead,
+		     struct bad_blocks *b)
 {
 	const struct kv_roster_group *g = &s->census->roster.groups[group];
 	const struct kv_members *m = &g->members;
@@ -61,29 +78,29 @@ void bad_blocks_find(struct steering *s, uint32_t group, struct bad_blocks *b)
 	uint32_t ids[GROUP_REPLICAS_MAX], asked = 0, copies = 0;
 	json_t *seen = json_object();
 	struct buf body = BUF_INIT;
+	uint64_t longest = 0;
+	struct dec d;
 
 	buf_add_slice(&body, slice_str(KV_SCRUB_BAD));
 	enc_u64(&body, group);
 	buf_must(&body);
 	a.body = buf_slice(&body);
 	for (const uint32_t *id = m->ids; id < m->ids + m->count; id++) {
-		if (!s->census->survey.of[*id]) {
-			b->absent = *id;
+		if (!s->census->survey.of[*id])
 			continue;
-		}
 		asking_add(&a, kv_roster_node(&s->census->roster, *id)->address);
 		ids[asked++] = *id;
 	}
-	for (uint32_t i = 0; i < g->target.count; i++) /* a running one has been asked for mends */
-		if (!s->census->survey.of[g->target.ids[i]])
-			b->absent = g->target.ids[i];
+	find_silent(s->census, m, dead, b);
+	find_silent(s->census, &g->target, dead, b); /* a running one has been asked for mends */
 	(void)asking_run(&a); /* each item has its error */
 	for (uint32_t i = 0; i < a.count && i < asked; i++)
 		copies += a.items[i].err != ERR_NO_GROUP;
 	for (uint32_t i = 0; i < a.count && i < asked; i++) {
 		if (!a.items[i].err) {
-			take_keys(b, buf_slice(&a.items[i].reply), seen, copies);
-			b->member = b->member ? b->member : ids[i];
+			dec_init(&d, buf_slice(&a.items[i].reply));
+			choose_member(b, ids[i], dec_u64(&d), &longest);
+			take_keys(b, d, seen, copies);
 		} else if (a.items[i].err != ERR_NO_GROUP) {
 			b->absent = ids[i];
 			b->err = a.items[i].err;
@@ -92,6 +109,28 @@ void bad_blocks_find(struct steering *s, uint32_t group, struct bad_blocks *b)
 	asking_release(&a);
 	json_decref(seen);
 	buf_release(&body);
+}
+
+void bad_blocks_find_lost(struct steering *s, struct bad_blocks *b)
+{
+	struct reach_way way = cli_way(s->session);
+	struct asking a = {way.loop, way.transport, KV_SCRUB, slice_str(KV_SCRUB_LOST),
+			   .wait_ns = way.wait_ns};
+	const struct kv_roster *r = &s->census->roster;
+	json_t *seen = json_object();
+	struct dec d;
+
+	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++)
+		if (s->census->survey.of[n->id])
+			asking_add(&a, n->address);
+	(void)asking_run(&a); /* each item has its error */
+	for (const struct asked *q = a.items; q < a.items + a.count; q++) {
+		dec_init(&d, buf_slice(&q->reply));
+		if (!q->err)
+			take_keys(b, d, seen, 1);
+	}
+	asking_release(&a);
+	json_decref(seen);
 }
 
 /* ---- their files ---- */

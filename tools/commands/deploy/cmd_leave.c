@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/node/block_dir.h"
+#include "kv/node/node.h"
 #include "tools/ask/interrupt.h"
 #include "tools/cli/cli_admin.h"
 #include "tools/cli/steering.h"
@@ -234,11 +235,19 @@ static int delete_blocks(const struct leave *l, int dir, uid_t uid)
 static int delete_data(const struct leave *l, int dir)
 {
 	const struct passwd *user = getpwnam(NODE_SERVICE_USER);
+	char path[] = ".";
+	const struct datadir data = {.path = path, .fd = dir};
 	int lock = openat(dir, "LOCK", O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC), rc = CLI_OK;
 
 	if (lock >= 0 && flock(lock, LOCK_EX | LOCK_NB) != 0) {
 		rc = cli_error(CLI_FAILED,
 			       "a node still runs in %s: stop it, and repeat this command",
+			       l->service.dir);
+	} else if (!l->forced && kv_node_dir_keeps_copy(&data)) {
+		rc = cli_error(CLI_FAILED,
+			       "nothing is deleted: a copy in %s differs from the store's, and may be "
+			       "the only right one. Check the files with `paxfs fsck` and against a "
+			       "backup; only then add --force",
 			       l->service.dir);
 	} else if (user) {
 		note_departure(dir);
@@ -360,7 +369,8 @@ int cmd_leave(int argc, char **argv)
 		 .set = &l.deletes},
 		{"--force",
 		 "if the store cannot drain the node, leave without a\n"
-		 "drain, even if groups lose their majority",
+		 "drain, even if groups lose their majority; with\n"
+		 "--delete-data, also delete a copy that differs",
 		 .set = &l.forced},
 		{CLI_TIMEOUT("give up if the store is silent so long (default 30s)",
 			     &o->timeout_ns)},

@@ -137,6 +137,21 @@ static void no_facts_let_a_kept_copy_be_overwritten(void)
 	CHECK_TRUE(overwritten[true] > 0);
 }
 
+static void a_halted_copy_mends_only_after_a_salvage(void)
+{
+	struct copy c = make(COPY_UNREADABLE, AGREED, COPY_SEEKING);
+	uint64_t later = NOW + COPY_HOPE_NS;
+
+	c.is.bad_keys = c.is.stuck = c.is.halted = true;
+	CHECK_INT_EQ(step(&c, COPY_TICK, NOW), COPY_WAIT);
+	c.is.salvaged = true;
+	CHECK_INT_EQ(step(&c, COPY_TICK, NOW), COPY_MEND);
+	CHECK_INT_EQ(step(&c, COPY_ROUND_FAILED, NOW), COPY_WAIT); /* and no patch */
+	c.is.outdated = true;
+	CHECK_FALSE(copy_may_mend(&c));
+	CHECK_INT_EQ(step(&c, COPY_TICK, later), COPY_WAIT); /* and no whole copy */
+}
+
 static void mends_give_way_to_the_log_a_patch_and_a_whole_copy(void)
 {
 	struct copy c = make(COPY_UNREADABLE, AGREED, COPY_SEEKING);
@@ -216,6 +231,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(all_pairs_of_state_and_event),
 	CHECK_TEST(all_pairs_of_state_and_purpose),
 	CHECK_TEST(no_facts_let_a_kept_copy_be_overwritten),
+	CHECK_TEST(a_halted_copy_mends_only_after_a_salvage),
 	CHECK_TEST(mends_give_way_to_the_log_a_patch_and_a_whole_copy),
 	CHECK_TEST(transfers_that_do_not_help_are_spaced_out),
 	CHECK_TEST(a_lagging_source_counts_only_while_it_catches_up),

@@ -38,6 +38,19 @@ test_a_replaced_node_keeps_the_only_copy() {
 	serve 3
 	is_sound
 }
+test_health_replaces_a_node_only_beside_a_majority() {
+	begin 3
+	px balance --off
+	join 4
+	for n in 2 3; do node_kill $n; done
+	soon exits 2 'start the missing nodes' px health --all
+	if grep replace "$T/said"; then die "it advises a replacement"; fi
+	serve 2
+	soon exits 1 'run +.paxfs +nodes +replace +3.' px health --all
+	follow 'paxfs +nodes +replace'
+	soon all_on '1, 2, 4'
+	is_sound
+}
 test_nodes_that_a_rescue_gave_up_keep_the_lost_changes() {
 	begin 3
 	node_kill 1

@@ -3,7 +3,8 @@
 #ifndef PAXFS_KV_BAD_BLOCKS_WIRE_H
 #define PAXFS_KV_BAD_BLOCKS_WIRE_H
 
-/* | group -> its last slot | the member has unnamed damage | the key of each unreadable block* */
+/* | group -> its last slot | the node is halted | the copy is salvaged | it has unnamed damage | the
+ * key of each unreadable block* */
 #define KV_SCRUB_BAD "\301bad-blocks"
 
 /* | group | key | other members are dead. The member replaces that block by a lost one. With dead

@@ -72,7 +72,7 @@ static int check_file(const struct buf *b)
 
 int datadir_read(const struct datadir *d, const char *name, struct buf *out, struct msg *m)
 {
-	int fd = openat(d->fd, name, O_RDONLY | O_CLOEXEC);
+	int fd = openat(d->fd, name, O_RDONLY | O_NONBLOCK | O_CLOEXEC); /* root may meet a FIFO */
 	int err;
 
 	if (fd < 0 && errno == ENOENT)

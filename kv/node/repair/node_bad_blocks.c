@@ -49,6 +49,8 @@ static void list(struct kv_node *n, const struct kv_caller *c, struct dec *d)
 		err = ERR_PROTO;
 	if (!err) {
 		enc_u64(&out, last_slot(g));
+		enc_bool(&out, kv__is_halted(n));
+		enc_bool(&out, n->rescue.salvaged.has[g->id]);
 		enc_bool(&out, engine_damage(engine_of(g)).unnamed);
 	}
 	while (!err && engine_seek_bad_key(engine_of(g), &key) && key.table == TABLE_BLOCK) {
@@ -95,17 +97,20 @@ static int give_up(struct kv_node *n, const struct kv_caller *c, struct dec *d)
 	struct slice key = dec_bytes(d, 2 * KEY_SIZE_MAX);
 	bool has_dead = dec_bool(d);
 	struct surrender *s;
+	struct copy planned;
 	struct kv_job *job;
 
 	if (err || dec_end(d) != 0)
 		return err ? err : ERR_PROTO;
 	if (!kv__has(n, KV_FEATURE_LOST_BLOCKS))
 		return ERR_LEVEL;
-	/* A member that returned with the block would apply later entries differently. */
-	if ((has_dead || kv__is_halted(n)) && kv__rescue_demand_now(n, g->id) != 0)
-		return ERR_IO;
-	if (!copy_may_mend(kv__copy(g)) || n->job_calls >= KV_JOB_CALLS_MAX)
+	planned = *kv__copy(g);
+	planned.is.halted = planned.is.salvaged = has_dead || planned.is.halted;
+	if (!copy_may_mend(&planned) || n->job_calls >= KV_JOB_CALLS_MAX)
 		return ERR_BUSY;
+	/* A member that returned with the block would apply later entries differently. */
+	if (planned.is.halted && kv__rescue_demand_now(n, g->id) != 0)
+		return ERR_IO;
 	s = mem_must_alloc(sizeof(*s));
 	*s = (struct surrender){g, *c, {APPLY_MEND_GIVE_UP, {TABLE_BLOCK, BUF_INIT},
 					.loss = {g->id, last_slot(g)}}};

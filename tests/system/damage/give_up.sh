@@ -208,6 +208,24 @@ test_a_rescue_that_gets_stuck_goes_on() {
 	exits 1 'rescue is unfinished' px rescue --dead 2,3 --yes
 	node_1_goes_on_alone
 }
+test_one_of_two_stuck_survivors_goes_on() {
+	new_store 3
+	px balance --off
+	faulty_mount
+	flushed 1 2 3
+	soon px groups lead 1 1
+	for n in 1 2 3; do flip_data $n "$T/video" 300000; done
+	write_into_the_block of="$MNT/projects/video" &
+	writer=$!
+	for n in 1 2; do soon exits 2 "node $n has a damaged copy of group 1, and waits" px health --all; done
+	node_kill 3
+	exits 0 '1 block is given up: now run' px scrub --give-up --dead 3 --yes
+	exits 0 'no unreadable block is known: now run' px scrub --give-up --dead 3 --yes
+	exits 0 'replaces all others' px rescue --dead 3 --yes
+	wait $writer || true # the rescue has ended its session
+	soon stored_as "$T/sound" "$MNT/projects/sound"
+	only_one_block_is_lost "$MNT"
+}
 test_a_dead_member_that_returns_joins_no_other_state() {
 	new_store 3
 	px balance --off

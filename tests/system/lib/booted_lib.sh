@@ -12,6 +12,7 @@ ROOT=${DEBIAN_ROOT:-$T/memory/root}
 . "$TREE/tests/system/lib/root_lib.sh"
 CGROUP=$(findmnt -fnt cgroup2 -o TARGET)$(sed -n 's/^0:://p' /proc/self/cgroup)/${T##*/}
 DEB=$ROOT/var/cache/paxfs.deb
+NETWORK=(--network-bridge lan)
 CLEANUP=switch_off
 
 switch_off() {
@@ -33,10 +34,10 @@ power_on() { # with a /run and a tree of cgroups of its own, systemd-nspawn leav
 	(
 		echo $BASHPID >"$CGROUP/$1/cgroup.procs"
 		exec nsenter --net="$T/net" unshare --cgroup --pid --fork --mount-proc sh -ec '
-			mount -t tmpfs run /run && mount -t sysfs sys /sys && mount -t cgroup2 cgroup /sys/fs/cgroup
+			mount -t tmpfs run /run && mount -t tmpfs sys /sys && mount -t sysfs sys /sys && mount -t cgroup2 cgroup /sys/fs/cgroup
 			mknod -m 666 /run/fuse c 10 229
 			exec "$@"' sh systemd-nspawn --boot --directory "$T/$1/fs" --machine "$1" --register no --keep-unit \
-			--link-journal no --resolv-conf off --network-bridge lan --bind /run/fuse:/dev/fuse ${NSPAWN_OPTION:+"$NSPAWN_OPTION"}
+			--link-journal no --resolv-conf off "${NETWORK[@]}" --bind /run/fuse:/dev/fuse ${NSPAWN_OPTION:+"$NSPAWN_OPTION"}
 	) </dev/null >"$T/data/$1.log" 2>&1 3>&- &
 }
 power_off() {

@@ -26,7 +26,7 @@ static const char help[] =
 	"If a scrub is running already, this command starts no other.\n\n";
 static const char epilog[] =
 	"With --wait or --status, the exit status is 1 if a copy is still damaged or was not\n"
-	"checked, or if a lost block is still in use. With --recount, it is 1 if a copy was\n"
+	"checked, or if the scrub has met a lost block. With --recount, it is 1 if a copy was\n"
 	"not counted. With --give-up, it is 1 if a copy has further damage.\n";
 
 struct scrubbed { /* a group */
@@ -367,6 +367,8 @@ static json_t *list_unreadable(struct steering *s, struct sums *sum)
 	if (census_has(s->census, KV_FEATURE_LOST_BLOCKS))
 		bad_blocks_find_lost(s, &groups[x->count]);
 	sum->lost = groups[x->count].count;
+	if (groups[x->count].err && !sum->missed) /* that node may know of more */
+		sum->missed = 1;
 	list = scrub_paths(s, groups, x->count + 1);
 	bad_blocks_free(groups, x->count + 1);
 	return list;
@@ -464,7 +466,7 @@ int cmd_scrub(int argc, char **argv)
 		return cli_usage("scrub", "--dead needs --give-up");
 	if (gives_up) {
 		s.run = scrub_give_up;
-		s.ctx = has_dead ? &dead : NULL;
+		s.ctx = &dead;
 	}
 	if (recounts) {
 		s.run = scrub_recount;

@@ -14,12 +14,19 @@
 struct loss {
 	struct bad_blocks *groups;
 	uint32_t group_count, found, given_up;
-	const struct kv_id_set *dead; /* NULL without --dead */
+	const struct kv_id_set *dead;
+	bool needs_rescue; /* a node is halted, or will be */
+	bool halts;	   /* the groups whose member halts have their turn */
 };
 
 static uint64_t now_ns(const struct steering *s)
 {
 	return env_mono_ns(loop_env(s->session->loop));
+}
+
+static bool halts(const struct bad_blocks *b)
+{
+	return b->is_halted || (b->has_dead && b->count > 0);
 }
 
 /* A halted member gives its lost blocks to no other. */
@@ -29,7 +36,7 @@ static bool has_stage(const struct census *c, uint32_t group, const struct bad_b
 	const struct kv_members *m = &c->roster.groups[group].members;
 
 	for (const uint32_t *id = m->ids; id < m->ids + m->count; id++)
-		if (c->survey.of[*id] && (!b->has_dead || *id == b->member) &&
+		if (c->survey.of[*id] && (!halts(b) || *id == b->member) &&
 		    fits(kv_report_group(c->survey.of[*id], group)->repair))
 			return true;
 	return false;
@@ -45,14 +52,15 @@ static bool cannot_serve(enum kv_repair stage)
 	return stage == KV_REPAIR_WAITS;
 }
 
-/* Of the groups with such blocks. */
+/* Of the groups with such blocks that have their turn, or have had it. */
 static uint32_t count_groups(const struct steering *s, bool (*fits)(enum kv_repair))
 {
 	const struct loss *x = s->ctx;
 	uint32_t count = 0;
 
 	for (uint32_t i = 0; i < x->group_count; i++)
-		count += x->groups[i].count > 0 && has_stage(s->census, i, &x->groups[i], fits);
+		count += x->groups[i].count > 0 && (x->halts || !halts(&x->groups[i])) &&
+			 has_stage(s->census, i, &x->groups[i], fits);
 	return count;
 }
 
@@ -61,7 +69,7 @@ static int check_dead(const struct census *c, const struct kv_id_set *dead)
 	for (uint32_t id = 1; id < NODES_MAX; id++) {
 		if (dead->has[id] && !kv_roster_node(&c->roster, id))
 			return cli_error(CLI_FAILED, "there is no node %u: see `paxfs nodes`", id);
-		if (dead->has[id] && c->survey.of[id])
+		if (dead->has[id] && c->survey.of[id] && !c->survey.of[id]->fenced)
 			return cli_error(CLI_FAILED, "nothing was changed: node %u is not dead", id);
 	}
 	return CLI_OK;
@@ -69,12 +77,12 @@ static int check_dead(const struct census *c, const struct kv_id_set *dead)
 
 static int find(struct steering *s, struct loss *x)
 {
-	int rc = x->dead ? check_dead(s->census, x->dead) : CLI_OK;
+	int rc = check_dead(s->census, x->dead);
 
 	for (uint32_t i = 0; rc == CLI_OK && i < x->group_count; i++) {
 		struct bad_blocks *b = &x->groups[i];
 
-		bad_blocks_find(s, i, x->dead ? x->dead : &(struct kv_id_set){0}, b);
+		bad_blocks_find(s, i, x->dead, b);
 		if (b->err == ERR_ACCESS || b->err == ERR_INTERRUPTED)
 			return cli_failure(s->session, b->err, &(struct msg){""});
 		if (b->err || (b->absent && b->count > 0))
@@ -84,6 +92,7 @@ static int find(struct steering *s, struct loss *x)
 					 "lost for good, name it with --dead",
 					 b->absent, i);
 		x->found += b->count;
+		x->needs_rescue |= halts(b);
 	}
 	return rc;
 }
@@ -94,9 +103,13 @@ static int confirm(const struct steering *s, const struct loss *x)
 		  "warning: %u block%s will be lost for good. If a cable or controller may be at "
 		  "fault, check that first",
 		  x->found, x->found == 1 ? "" : "s");
-	if (x->dead)
-		cli_error(CLI_OK, "warning: the dead nodes may have sound copies, and the store may "
+	if (x->needs_rescue)
+		cli_error(CLI_OK, "warning: any dead node may have sound copies, and the store will "
 				  "then wait for `paxfs rescue`");
+	for (const struct bad_blocks *b = x->groups; b < x->groups + x->group_count; b++)
+		if (b->bypassed && b->count > 0)
+			cli_error(CLI_OK, "warning: node %u is halted, and may be able to read some of "
+					  "them: save a copy of its directory", b->bypassed);
 	return steering_confirm(s, "give up these blocks");
 }
 
@@ -111,11 +124,11 @@ static int find_again(struct steering *s, const struct loss *x)
 
 	for (uint32_t i = 0; rc == CLI_OK && i < x->group_count; i++) {
 		x->groups[i].member = now.groups[i].member;
-		x->groups[i].has_dead = now.groups[i].has_dead;
-		if (!slice_eq(buf_slice(&now.groups[i].keys), buf_slice(&x->groups[i].keys)))
+		if (!slice_eq(buf_slice(&now.groups[i].keys), buf_slice(&x->groups[i].keys)) ||
+		    halts(&now.groups[i]) != halts(&x->groups[i]))
 			rc = cli_error(CLI_FAILED,
-				       "nothing was changed: group %u has other unreadable blocks now. "
-				       "Run the command again", i);
+				       "nothing was changed: group %u has other unreadable blocks or "
+				       "members now. Run the command again", i);
 	}
 	bad_blocks_free(now.groups, now.group_count);
 	return rc;
@@ -181,12 +194,17 @@ static int tell(struct steering *s, const struct loss *x, json_t *files)
 	int rc;
 
 	if (x->found == 0)
-		msg_add(&m, "no unreadable block is known; `paxfs scrub --wait` looks for them");
+		msg_add(&m, "no unreadable block is known");
 	else
-		msg_add(&m, "%u block%s given up: %s", x->given_up, x->given_up == 1 ? " is" : "s are",
-			x->dead ? "now run `paxfs rescue` with the same --dead. Afterwards, `paxfs "
-				  "scrub --wait` names the files"
-				: "restore or delete the files, and scrub again");
+		msg_add(&m, "%u block%s given up", x->given_up, x->given_up == 1 ? " is" : "s are");
+	if (x->needs_rescue && x->halts)
+		msg_add(&m, ": now run `paxfs rescue` with the same --dead. Afterwards, `paxfs scrub "
+			    "--wait` names the files");
+	else if (x->needs_rescue)
+		msg_add(&m, ": run the command again for the others");
+	else
+		msg_add(&m, "%s", x->found ? ": restore or delete the files, and scrub again"
+					   : "; `paxfs scrub --wait` looks for them");
 	if (damaged)
 		msg_add(&m, ". %u group%s further damage, or still recover%s: see `paxfs health`",
 			damaged, damaged == 1 ? " has" : "s have", damaged == 1 ? "s" : "");
@@ -196,20 +214,33 @@ static int tell(struct steering *s, const struct loss *x, json_t *files)
 	return damaged ? CLI_FAILED : rc;
 }
 
-/* A copy that is stuck at a write shows its files only afterwards; without a majority, none does. */
+static int take_turn(struct steering *s, struct loss *x)
+{
+	int rc = CLI_OK;
+
+	for (uint32_t i = 0; rc == CLI_OK && i < x->group_count; i++)
+		if (halts(&x->groups[i]) == x->halts)
+			rc = give_up(s, x, i);
+	return rc == CLI_OK ? await_recovery(s) : rc;
+}
+
+/* A copy that is stuck at a write shows its files only afterwards; a halted one never does.
+ * A halt concerns all groups of a node, so the groups that need none recover first. */
 static int run(struct steering *s, struct loss *x)
 {
 	bool names_later = count_groups(s, cannot_serve) > 0;
-	json_t *files = names_later || x->dead ? NULL : scrub_paths(s, x->groups, x->group_count);
+	json_t *files =
+		names_later || x->needs_rescue ? NULL : scrub_paths(s, x->groups, x->group_count);
 	int rc = x->found ? confirm(s, x) : CLI_OK;
 
 	if (rc == CLI_OK && x->found)
 		rc = find_again(s, x);
-	for (uint32_t i = 0; rc == CLI_OK && i < x->group_count; i++)
-		rc = give_up(s, x, i);
 	if (rc == CLI_OK)
-		rc = await_recovery(s);
-	if (names_later && !x->dead && x->given_up > 0)
+		rc = take_turn(s, x);
+	x->halts = x->needs_rescue && count_groups(s, is_damaged) == 0;
+	if (rc == CLI_OK && x->halts)
+		rc = take_turn(s, x);
+	if (names_later && !x->needs_rescue && x->given_up > 0)
 		files = scrub_paths(s, x->groups, x->group_count);
 	if (rc == CLI_OK)
 		rc = tell(s, x, files);

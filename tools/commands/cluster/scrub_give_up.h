@@ -4,6 +4,6 @@
 
 #include "tools/cli/steering.h"
 
-int scrub_give_up(struct steering *s); /* s->ctx: the kv_id_set of --dead, or NULL */
+int scrub_give_up(struct steering *s); /* s->ctx: the kv_id_set of --dead */
 
 #endif

@@ -59,13 +59,51 @@ static void find_silent(const struct census *c, const struct kv_members *m,
 	}
 }
 
-/* A rescue may add entries from other logs. They must count as written before the loss. */
-static void choose_member(struct bad_blocks *b, uint32_t id, uint64_t last, uint64_t *longest)
+struct member_list { /* an answer to KV_SCRUB_BAD */
+	uint32_t id;
+	uint64_t last;
+	bool halted, salvaged;
+	struct dec rest;
+};
+
+static struct member_list list_of(uint32_t id, struct slice answer)
 {
-	if (b->member && last <= *longest)
-		return;
-	b->member = id;
-	*longest = last;
+	struct member_list l = {.id = id};
+
+	dec_init(&l.rest, answer);
+	l.last = dec_u64(&l.rest);
+	l.halted = dec_bool(&l.rest);
+	l.salvaged = dec_bool(&l.rest);
+	return l;
+}
+
+/* A rescue may add entries from other logs. They must count as written before the loss. */
+static bool goes_first(const struct member_list *a, const struct member_list *b)
+{
+	return a->salvaged != b->salvaged ? a->salvaged : a->last > b->last;
+}
+
+/* A salvaged copy goes on alone, and gets no mends from halted members. */
+static void take_lists(struct bad_blocks *b, const struct member_list *lists, uint32_t count)
+{
+	const struct member_list *best = lists, *end = lists + count;
+	uint32_t copies = b->err != 0;
+	bool counts[GROUP_REPLICAS_MAX];
+	json_t *seen = json_object();
+
+	for (const struct member_list *l = lists; l < end; l++)
+		best = goes_first(l, best) ? l : best;
+	b->member = best->id;
+	b->is_halted = best->halted;
+	for (uint32_t i = 0; i < count; i++) {
+		counts[i] = &lists[i] == best || !best->salvaged || !lists[i].halted;
+		b->bypassed = counts[i] ? b->bypassed : lists[i].id;
+		copies += counts[i];
+	}
+	for (uint32_t i = 0; i < count; i++)
+		if (counts[i])
+			take_keys(b, lists[i].rest, seen, copies);
+	json_decref(seen);
 }
 
 void bad_blocks_find(struct steering *s, uint32_t group, const struct kv_id_set *dead,
@@ -75,18 +113,16 @@ void bad_blocks_find(struct steering *s, uint32_t group, const struct kv_id_set 
 	const struct kv_members *m = &g->members;
 	struct reach_way way = cli_way(s->session);
 	struct asking a = {way.loop, way.transport, KV_SCRUB, .wait_ns = way.wait_ns};
-	uint32_t ids[GROUP_REPLICAS_MAX], asked = 0, copies = 0;
-	json_t *seen = json_object();
+	uint32_t ids[GROUP_REPLICAS_MAX], asked = 0, count = 0;
+	struct member_list lists[GROUP_REPLICAS_MAX];
 	struct buf body = BUF_INIT;
-	uint64_t longest = 0;
-	struct dec d;
 
 	buf_add_slice(&body, slice_str(KV_SCRUB_BAD));
 	enc_u64(&body, group);
 	buf_must(&body);
 	a.body = buf_slice(&body);
 	for (const uint32_t *id = m->ids; id < m->ids + m->count; id++) {
-		if (!s->census->survey.of[*id])
+		if (!s->census->survey.of[*id] || dead->has[*id])
 			continue;
 		asking_add(&a, kv_roster_node(&s->census->roster, *id)->address);
 		ids[asked++] = *id;
@@ -94,20 +130,17 @@ void bad_blocks_find(struct steering *s, uint32_t group, const struct kv_id_set 
 	find_silent(s->census, m, dead, b);
 	find_silent(s->census, &g->target, dead, b); /* a running one has been asked for mends */
 	(void)asking_run(&a); /* each item has its error */
-	for (uint32_t i = 0; i < a.count && i < asked; i++)
-		copies += a.items[i].err != ERR_NO_GROUP;
 	for (uint32_t i = 0; i < a.count && i < asked; i++) {
 		if (!a.items[i].err) {
-			dec_init(&d, buf_slice(&a.items[i].reply));
-			choose_member(b, ids[i], dec_u64(&d), &longest);
-			take_keys(b, d, seen, copies);
+			lists[count++] = list_of(ids[i], buf_slice(&a.items[i].reply));
 		} else if (a.items[i].err != ERR_NO_GROUP) {
 			b->absent = ids[i];
 			b->err = a.items[i].err;
 		}
 	}
+	if (count > 0)
+		take_lists(b, lists, count);
 	asking_release(&a);
-	json_decref(seen);
 	buf_release(&body);
 }
 
@@ -126,7 +159,9 @@ void bad_blocks_find_lost(struct steering *s, struct bad_blocks *b)
 	(void)asking_run(&a); /* each item has its error */
 	for (const struct asked *q = a.items; q < a.items + a.count; q++) {
 		dec_init(&d, buf_slice(&q->reply));
-		if (!q->err)
+		if (q->err)
+			b->err = q->err;
+		else
 			take_keys(b, d, seen, 1);
 	}
 	asking_release(&a);

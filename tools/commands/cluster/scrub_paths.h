@@ -7,11 +7,13 @@
 struct bad_blocks {	 /* of a group, which no running member can read. Starts as all zero */
 	struct buf keys; /* enc_bytes */
 	uint32_t count;
-	uint32_t member; /* of those that have listed them, the one with the longest log */
+	uint32_t member; /* that is to give them up */
 	uint32_t absent; /* a silent member or learner, which may be able to read them; or 0 */
 	int err;	 /* of a running one; the list is then empty */
 	bool has_other_damage;
-	bool has_dead; /* a member or learner is among the dead ones */
+	bool has_dead;	   /* a member or learner is among the dead ones */
+	bool is_halted;	   /* `member` waits for a rescue */
+	uint32_t bypassed; /* a halted member, which may be able to read them; or 0 */
 };
 
 /* Nodes in @dead do not count as absent. */

@@ -190,8 +190,7 @@ test_a_stuck_survivor_is_rescued() {
 	for n in 2 3; do node_kill $n; done
 	node_1_goes_on_alone
 }
-# The write is only in the log of node 1, so the rescue is the first to apply it.
-test_a_rescue_that_gets_stuck_goes_on() {
+strand_a_write() { # in the log of node 1, unless that node gives up the lead first
 	local file
 	new_store 3
 	px balance --off
@@ -205,7 +204,14 @@ test_a_rescue_that_gets_stuck_goes_on() {
 	writer=$!
 	exec {file}>&-
 	soon exits 2 'no leader|no majority' px health --all
-	exits 1 'rescue is unfinished' px rescue --dead 2,3 --yes
+}
+test_a_rescue_that_gets_stuck_goes_on() {
+	for _ in 1 2 3 4 5; do
+		strand_a_write
+		px rescue --dead 2,3 --yes >"$T/said" 2>&1 || break
+		wait $writer || true
+	done
+	grep 'rescue is unfinished' "$T/said"
 	node_1_goes_on_alone
 }
 test_one_of_two_stuck_survivors_goes_on() {

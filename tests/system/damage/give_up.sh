@@ -148,7 +148,7 @@ test_a_copy_that_is_stuck_at_a_write_goes_on() {
 	soon exits 2 'waits for a sound one' px health --all
 	px scrub --give-up --yes -o json >"$T/json"
 	jq -e '.given_up == 1 and .unreadable.files == [{path: "projects/video", blocks: 1}]' "$T/json"
-	wait $writer
+	wait "$writer"
 	only_one_block_is_lost "$MNT"
 }
 test_three_copies_lose_a_block_together() {
@@ -173,7 +173,7 @@ node_1_goes_on_alone() {
 	exits 1 'node [23] does not answer.*--dead' px scrub --give-up --dead 2 --yes
 	type_page recover/damaged-data 'If members are lost for good' '[1-3]' 's/scrub --wait$/& || true/'
 	grep '1 block of projects/video' "$T/said"
-	wait $writer || true # the rescue has ended its session
+	wait "$writer" || true # the rescue has ended its session
 	soon stored_as "$T/sound" "$MNT/projects/sound"
 	only_one_block_is_lost "$MNT"
 }
@@ -209,7 +209,7 @@ test_a_rescue_that_gets_stuck_goes_on() {
 	for _ in 1 2 3 4 5; do
 		strand_a_write
 		px rescue --dead 2,3 --yes >"$T/said" 2>&1 || break
-		wait $writer || true
+		wait "$writer" || true
 	done
 	grep 'rescue is unfinished' "$T/said"
 	node_1_goes_on_alone
@@ -228,7 +228,7 @@ test_one_of_two_stuck_survivors_goes_on() {
 	exits 0 '1 block is given up: now run' px scrub --give-up --dead 3 --yes
 	exits 0 'no unreadable block is known: now run' px scrub --give-up --dead 3 --yes
 	exits 0 'replaces all others' px rescue --dead 3 --yes
-	wait $writer || true # the rescue has ended its session
+	wait "$writer" || true # the rescue has ended its session
 	soon stored_as "$T/sound" "$MNT/projects/sound"
 	only_one_block_is_lost "$MNT"
 }

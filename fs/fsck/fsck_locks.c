@@ -133,7 +133,7 @@ static int leads_nowhere(struct ck *c, const struct txn_item *it, uint64_t *vers
 
 static int verify_wait(struct ck *c, const struct txn_item *it)
 {
-	bool tried = ck__repairs(c);
+	bool tried = ck__repairs(c), is_bell = false;
 	struct fs_lock who;
 	uint64_t version;
 	fs_ino ino;
@@ -141,12 +141,16 @@ static int verify_wait(struct ck *c, const struct txn_item *it)
 
 	if (err <= 0)
 		return err;
-	if (lock__index_parse(it, &who, &ino))
+	if (lock__index_parse(it, &who, &ino)) {
+		is_bell = who.owner == 0;
 		ck__line(c, "wait %llu of client %llu for a lock of inode %llu is over, but listed",
 			 (ull)who.ticket, (ull)who.session, ck__ino(ino));
-	else
+	} else {
 		ck__line(c, "damaged entry in the list of waits for locks");
-	ck__problem(c, tried, tried ? ck__delete_key(c, it->key, version) : 0);
+	}
+	err = tried ? ck__delete_key(c, it->key, version) : 0;
+	if (!is_bell) /* mounts up to 0.6.0 leave bells in normal use */
+		ck__problem(c, tried, err);
 	return 0;
 }
 

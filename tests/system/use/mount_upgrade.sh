@@ -139,6 +139,29 @@ test_default_of_level_6() { upgrades_under_work default6 rw 5 "$LEVEL6"; }
 test_cache_close_of_level_6() { upgrades_under_work close6 cache=close 5 "$LEVEL6"; }
 test_cache_fsync_of_level_6() { upgrades_under_work fsync6 cache=fsync 5 "$LEVEL6"; }
 
+# The third waiter gets a bell when the first leaves. 0.6.0 then removes that waiter, but knows no bells.
+test_level_6_takes_over_a_rung_waiter() {
+	local mount waiters=()
+	remount rw
+	exec 5>"$MNT/rung.lock"
+	flock 5
+	for mount in "$MNT" "$MNT" "$MNT2"; do
+		flock "$mount/rung.lock" true 3>&- 5>&- &
+		waiters+=($!)
+		until_true 10 waiters_are ${#waiters[@]} rung.lock
+	done
+	kill "${waiters[0]}"
+	until_true 10 waiters_are 2 rung.lock
+	PAXFS=$LEVEL6 upgrade
+	exec 5>&-
+	wait "${waiters[1]}"
+	wait "${waiters[2]}"
+	{ "$LEVEL6" fsck || true; } | grep 'is over, but listed'
+	"$PAXFS" fsck
+	"$PAXFS" fsck --repair
+	"$LEVEL6" fsck
+}
+
 shows() { ask peek a ${#1} && [ "$got" = "ok $1" ]; }
 test_a_dirty_page_undoes_no_write() {
 	remount rw

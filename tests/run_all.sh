@@ -81,13 +81,14 @@ on_mounts() {
 		lane_add mounts posix-fsync env MOUNT_OPTIONS=cache=fsync "${make_part[@]}" test-posix
 		lane_add mounts suites-fsync env MOUNT_OPTIONS=cache=fsync "${make_part[@]}" suites-quick SUITES=editor
 		lane_add mounts posix-spread env MOUNT_OPTIONS=spreadall "${make_part[@]}" test-posix
-		lane_add mounts tsan-mounts "${make_part[@]}" tsan-mounts
 		lane_add system system env NEMESIS_SEED="${NEMESIS_SEED:-1}" "${make_part[@]}" test-system
 	else
 		lane_add mounts posix tests/scratch_disk.sh "${make_part[@]}" test-posix
 		lane_add system system tests/scratch_disk.sh env LANES="${LANES:-4}" "${make_part[@]}" test-system-quick
 	fi
 	lanes_run
+	# Beside the system tests, its slow nodes would miss the commands' time limits.
+	[ "$size" != full ] || part tsan-mounts "${make_part[@]}" tsan-mounts || true
 	[ "$size" != full ] || part failpoints tests/scratch_disk.sh "${make_part[@]}" failpoints-quick || true
 	[ "$size" != full ] || part kernels "${make_part[@]}" test-kernels-quick || true
 }

@@ -184,11 +184,11 @@ void lineage_weigh(struct lineage *l)
 }
 
 /* 0 unless the descriptor is of this mount. Sends no request. */
-static uint64_t inode_at(const struct lineage *l, const struct proc_list *fds)
+static uint64_t inode_at(const struct lineage *l, int dir, const char *name)
 {
 	struct statx sx;
 
-	if (statx(fds->dir, fds->name, AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, STATX_INO, &sx) != 0)
+	if (statx(dir, name, AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, STATX_INO, &sx) != 0)
 		return 0;
 	return makedev(sx.stx_dev_major, sx.stx_dev_minor) == l->device ? sx.stx_ino : 0;
 }
@@ -242,7 +242,7 @@ static void list_descriptors(const struct lineage *l, pid_t pid, _Atomic uint64_
 			     struct buf *found)
 {
 	for (struct proc_list fds = proc_descriptors(pid); proc_list_next(&fds); ++*steps) {
-		struct descriptor d = {inode_at(l, &fds), pid, fds.number};
+		struct descriptor d = {inode_at(l, fds.dir, fds.name), pid, fds.number};
 
 		if (d.ino && has_heirs(l, d.ino))
 			append(found, &d, sizeof(d));
@@ -254,10 +254,28 @@ static long compare_files(const struct descriptor *a, const struct descriptor *b
 	return syscall(SYS_kcmp, a->pid, b->pid, KCMP_FILE, a->fd, b->fd);
 }
 
-/* Where kcmp is forbidden, a process seems to share with its ancestors, and to have no copies. */
-static bool share_file(const struct descriptor *a, const struct descriptor *b)
+static bool still_blocks(const struct lineage *l, pid_t pid)
 {
-	long order = compare_files(a, b);
+	return times_blocked(l, pid) && life_of(l, pid).status.in_exec;
+}
+
+/* kcmp waits for the exec of either process. The first call tells which of them blocks the search. */
+static long compare_in_search(struct lineage *l, const struct descriptor *a, const struct descriptor *b)
+{
+	if (still_blocks(l, a->pid) || still_blocks(l, b->pid)) {
+		errno = EPERM;
+		return -1;
+	}
+	(void)visit(l, a->pid);
+	(void)compare_files(a, a);
+	(void)visit(l, b->pid);
+	return compare_files(a, b);
+}
+
+/* Where kcmp is forbidden, a process seems to share with its ancestors, and to have no copies. */
+static bool share_file(struct lineage *l, const struct descriptor *a, const struct descriptor *b)
+{
+	long order = compare_in_search(l, a, b);
 
 	return order < 0 ? errno == EBADF || a->pid != b->pid : order == 0;
 }
@@ -273,7 +291,7 @@ static size_t count_had(struct lineage *l, const struct buf *all, const struct d
 		bool is_new = a->ino == d->ino && descends(l, d->pid, a->pid);
 
 		EACH(b, had) {
-			is_new = is_new && !share_file(a, b);
+			is_new = is_new && !share_file(l, a, b);
 		}
 		if (is_new)
 			append(&had, a, sizeof(*a));
@@ -320,7 +338,7 @@ static void omit_shared(struct lineage *l, const struct buf *others)
 
 	EACH(d, l->heirs) {
 		EACH(other, *others) {
-			if (other->ino == d->ino && visit(l, other->pid) && compare_files(d, other) == 0)
+			if (other->ino == d->ino && compare_in_search(l, d, other) == 0)
 				d->ino = 0;
 		}
 	}
@@ -397,7 +415,7 @@ static void note_use(struct lineage *l, pid_t pid, uint64_t ino, enum lineage_ri
 static void find_open_files(struct lineage *l, pid_t pid)
 {
 	for (struct proc_list fds = proc_descriptors(pid); proc_list_next(&fds); l->steps++) {
-		uint64_t ino = inode_at(l, &fds);
+		uint64_t ino = inode_at(l, fds.dir, fds.name);
 		struct stat st;
 
 		if (ino && fstatat(fds.dir, fds.name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
@@ -507,6 +525,25 @@ void lineage_release(struct lineage *l)
 
 /* ---- a later caller ---- */
 
+/* Negative if @theirs may no longer be what the search saw, or if kcmp would wait for its exec. */
+static int shares_with_heir(const struct lineage *l, const struct descriptor *own,
+			    const struct descriptor *theirs)
+{
+	struct life life = life_of(l, theirs->pid);
+	char path[PROC_PATH_SIZE];
+	long order;
+
+	if (!is_life_of(&life, id_at(l->second, theirs->pid)) || life.status.in_exec)
+		return -1;
+	order = compare_files(own, theirs);
+	if (order == 0)
+		return 1;
+	if (order < 0 && (errno == ESRCH || errno == EBADF))
+		return -1;
+	proc_fd_path(path, theirs->pid, theirs->fd);
+	return inode_at(l, AT_FDCWD, path) == theirs->ino ? 0 : -1;
+}
+
 /* Looks for an heir from which @pid has a descriptor, although it may have left that heir's tree.
  * If an heir's descriptor is gone, only another search can tell. */
 static void find_giver(const struct lineage *l, pid_t pid, struct lineage_verdict *v)
@@ -520,10 +557,10 @@ static void find_giver(const struct lineage *l, pid_t pid, struct lineage_verdic
 		list_descriptors(l, pid, &steps, &owned);
 	EACH(own, owned) {
 		EACH(theirs, l->heirs) {
-			long order = own->ino == theirs->ino ? compare_files(own, theirs) : 1;
+			int shares = own->ino == theirs->ino ? shares_with_heir(l, own, theirs) : 0;
 
-			is_gone |= order < 0 && (errno == ESRCH || errno == EBADF);
-			if (order == 0)
+			is_gone |= shares < 0;
+			if (shares > 0)
 				v->giver = theirs->pid;
 		}
 	}

@@ -338,6 +338,26 @@ test_an_exec_does_not_block_the_verdict() {
 	player_end
 	[ "$(logged 'does not show') $(cat "$S/f")" = '0 old' ]
 }
+# It can fail only on kernels whose kcmp waits while exec writes pages back.
+test_an_heir_in_exec_hides_no_other_process() {
+	begin
+	printf old | tee "$S/lock" >"$S/f"
+	mkfifo "$T/linger"
+	player_start
+	hear ok open l "$D/lock"
+	exec 7>&5 8<&6
+	# shellcheck disable=SC2016 # A second heir keeps the fence up.
+	talk_to bash -c 'exec 7>"$D/lock"; flock 7; setsid -f cat "$0"; exec "$1"' "$T/linger" "$PROG/fdplay"
+	hear ok open a "$D/f"
+	exec 9<>"$T/linger"
+	lose
+	hear 'ok old' peek a 3
+	become_daemon
+	hear ok poke a bad
+	hear ok exec a
+	hear ok open n "$D/free" 5>&7 6<&8
+	[ "$(cat "$S/f")" = old ]
+}
 test_pending_writes_of_other_threads_land() {
 	begin cache=close
 	shell_with_lock

@@ -187,15 +187,22 @@ static void a_file_that_an_heir_shares_with_its_opener_fences_nobody(void)
 	close(fds[0]);
 }
 
-static void an_heir_that_hands_its_file_on_outdates_the_search(void)
+/* Returns the descriptor that makes this process an heir. */
+static int become_heir(void)
 {
-	struct lineage_verdict v = {0};
 	int fd = memfd_create("lock", 0);
-	pid_t later;
 
 	CHECK_OK(fstat(fd, &st));
 	lose(namesake(), 0);
-	later = start_child();
+	return fd;
+}
+
+static void an_heir_that_hands_its_file_on_outdates_the_search(void)
+{
+	struct lineage_verdict v = {0};
+	int fd = become_heir();
+	pid_t later = start_child();
+
 	close(fd);
 	lineage_judge(&all, later, &v);
 	CHECK_INT_EQ(v.state, LINEAGE_OUTDATED);
@@ -203,6 +210,31 @@ static void an_heir_that_hands_its_file_on_outdates_the_search(void)
 	CHECK_TRUE(is_fenced(later));
 	CHECK_INT_EQ(lineage_pid(files[0].holder), later);
 	end_child(later);
+}
+
+static void an_heir_that_reuses_the_number_outdates_the_search(void)
+{
+	struct lineage_verdict v = {0};
+	int fd = become_heir();
+	pid_t later = start_child();
+
+	CHECK_INT_EQ(dup2(STDERR_FILENO, fd), fd);
+	lineage_judge(&all, later, &v);
+	CHECK_INT_EQ(v.state, LINEAGE_OUTDATED);
+	end_child(later);
+	close(fd);
+}
+
+static void a_process_with_the_pid_of_an_heir_gives_nothing(void)
+{
+	struct lineage_verdict v = {0};
+	int fd = become_heir();
+
+	all.second = 0; /* so the search has seen a namesake */
+	lineage_judge(&all, getpid(), &v);
+	CHECK_INT_EQ(v.giver, 0);
+	CHECK_INT_EQ(v.state, LINEAGE_OUTDATED);
+	close(fd);
 }
 
 static int risk_with_opener(uint64_t opener)
@@ -251,6 +283,8 @@ static const struct check_test tests[] = {
 	TEST(an_heir_has_a_descriptor_that_it_did_not_open),
 	TEST(a_file_that_an_heir_shares_with_its_opener_fences_nobody),
 	TEST(an_heir_that_hands_its_file_on_outdates_the_search),
+	TEST(an_heir_that_reuses_the_number_outdates_the_search),
+	TEST(a_process_with_the_pid_of_an_heir_gives_nothing),
 	TEST(pages_are_at_risk_from_fenced_users),
 };
 CHECK_MAIN(tests)

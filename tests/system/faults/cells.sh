@@ -344,7 +344,10 @@ test_a_missing_engine_keeps_its_blocks_until_the_operator_decides() {
 	fallocate -l 16M "$T/data/n1/blocks/0"
 	serve 1 --metrics $METRICS
 	at_least pinned 12
+	node_kill 1 TERM
+	cp -a --sparse=always "$T/data/n1" "$T/saved"
 	rm -r "$T/data/n1/engine.damaged"
+	serve 1 --metrics $METRICS
 	soon at_least free 12
 	for n in 2 3; do serve $n; done
 	soon px groups lead 1 1

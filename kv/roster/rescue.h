@@ -11,6 +11,7 @@
 #define KV_RESCUE_EPOCH_LEAP 1024u
 #define KV_RESCUE_INODE_LEAP (1ull << 26) /* st_ino keeps 32 bits over dozens of rescues */
 #define KV_RESCUE_NODE_LEAP  16u
+#define KV_RESCUE_SLOT_LEAP  (1ull << 30) /* of a salvaged heir; no log has half as many entries */
 
 struct kv_rescue_config {
 	struct kv_transport *transport; /* borrowed, as are env and endpoints */

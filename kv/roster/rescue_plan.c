@@ -185,6 +185,8 @@ static void plan_group(struct kv_rescue *r, uint32_t group)
 		rescue__raise(&g->slot, s->remains[group].last + 1);
 		rescue__raise(&g->chosen, s->remains[group].chosen);
 	}
+	if (heir && heir->look.salvaged.has[group])
+		g->slot += KV_RESCUE_SLOT_LEAP;
 }
 
 void kv_rescue_plan(struct kv_rescue *r)

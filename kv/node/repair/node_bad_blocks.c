@@ -8,6 +8,7 @@
 #include "kv/bad_blocks_wire.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_mend.h"
+#include "kv/roster/rescue.h"
 
 struct surrender {
 	struct node_group *group;
@@ -90,6 +91,14 @@ static void given_up(struct kv_job *job)
 	mem_free(s);
 }
 
+/* A rescue may add entries from any other log. They too were written before the loss. */
+static struct tsm_loss loss_of(const struct node_group *g)
+{
+	uint64_t added = g->node->rescue.salvaged.has[g->id] ? KV_RESCUE_SLOT_LEAP / 2 : 0;
+
+	return (struct tsm_loss){g->id, last_slot(g) + added};
+}
+
 static int give_up(struct kv_node *n, const struct kv_caller *c, struct dec *d)
 {
 	struct node_group *g = NULL;
@@ -113,7 +122,7 @@ static int give_up(struct kv_node *n, const struct kv_caller *c, struct dec *d)
 		return ERR_IO;
 	s = mem_must_alloc(sizeof(*s));
 	*s = (struct surrender){g, *c, {APPLY_MEND_GIVE_UP, {TABLE_BLOCK, BUF_INIT},
-					.loss = {g->id, last_slot(g)}}};
+					.loss = loss_of(g)}};
 	buf_add_slice(&s->mend.key.bytes, key);
 	buf_must(&s->mend.key.bytes);
 	n->job_calls++;

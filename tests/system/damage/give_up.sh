@@ -232,6 +232,66 @@ test_one_of_two_stuck_survivors_goes_on() {
 	soon stored_as "$T/sound" "$MNT/projects/sound"
 	only_one_block_is_lost "$MNT"
 }
+test_a_write_from_a_longer_log_is_kept() {
+	local next=$(((BAD + 1) << 15))
+	new_store 3
+	px balance --off
+	faulty_mount
+	flushed 1 2 3
+	soon px groups lead 1 2
+	for n in 1 2 3; do flip_data $n "$T/video" 300000; done
+	exits 1 projects/video px scrub --wait -t 60
+	kill -STOP "$(pid_of n1)"
+	for n in 2 3; do node_kill $n; done # so that no connection takes the write to node 1
+	for n in 2 3; do serve $n; done
+	head -c 8K /dev/urandom >"$T/patch"
+	dd if="$T/patch" of="$MNT/projects/video" bs=8K seek=$((next - 4096)) oflag=seek_bytes \
+		conv=notrunc,fsync &
+	writer=$!
+	for n in 2 3; do soon exits 2 "node $n has a damaged copy of group 1, and waits" px health --all; done
+	for n in 2 3; do node_kill $n; done
+	kill -CONT "$(pid_of n1)"
+	soon exits 0 '1 block is given up: now run' px scrub --give-up --dead 2,3 --yes
+	serve 2
+	soon exits 2 'node 2 has a damaged copy of group 1, and waits' px health --all
+	exits 0 'salvaged copy of node 1' px rescue --dead 3 --yes
+	wait "$writer" || true # the rescue has ended its session
+	soon stored_as "$T/sound" "$MNT/projects/sound"
+	block_of "$MNT/projects/video" $((BAD + 1)) iflag=direct | cmp -n 4096 - "$T/patch" 0 4096
+	gives_eio write_into_the_block of="$MNT/projects/video"
+}
+strand_two_writes() { # in the logs of the nodes 1 and 2, each of which can apply only one
+	local first second
+	new_store 5
+	px balance --replicas 5
+	soon all_on 1,2,3,4,5
+	px balance --off
+	random_file other 1M
+	faulty_mount
+	flushed 1 2
+	soon px groups lead 1 1
+	flip_data 1 "$T/video" 300000
+	flip_data 2 "$T/other" 300000
+	exec {first}<>"$MNT/projects/video" {second}<>"$MNT/projects/other"
+	for n in 3 4 5; do node_kill $n; done
+	{ write_into_the_block >&"$first" & write_into_the_block >&"$second"; wait; } &
+	writer=$!
+	exec {first}>&- {second}>&-
+	soon exits 2 'no leader|no majority' px health --all
+}
+test_halted_survivors_that_are_stuck_at_different_blocks() {
+	for _ in 1 2 3 4 5; do
+		strand_two_writes
+		px rescue --dead 3,4,5 --yes || px rescue --dead 3,4,5 --yes || break
+		wait "$writer" || true
+	done
+	exits 1 'scrub +--give-up' px rescue --dead 3,4,5 --yes
+	soon exits 0 'node [12] is halted, and may.*1 block is given up' px scrub --give-up --dead 3,4,5 --yes
+	px rescue --dead 3,4,5 --yes
+	wait "$writer" || true # the rescue has ended its session
+	soon stored_as "$T/sound" "$MNT/projects/sound"
+	exits 1 '1 block is lost until' px scrub --wait -t 60
+}
 test_a_dead_member_that_returns_joins_no_other_state() {
 	new_store 3
 	px balance --off

@@ -107,9 +107,9 @@ static int confirm(const struct steering *s, const struct loss *x)
 		cli_error(CLI_OK, "warning: any dead node may have sound copies, and the store will "
 				  "then wait for `paxfs rescue`");
 	for (const struct bad_blocks *b = x->groups; b < x->groups + x->group_count; b++)
-		if (b->bypassed && b->count > 0)
+		for (uint32_t i = 0; b->count > 0 && i < b->bypassed.count; i++)
 			cli_error(CLI_OK, "warning: node %u is halted, and may be able to read some of "
-					  "them: save a copy of its directory", b->bypassed);
+					  "them: save a copy of its directory", b->bypassed.ids[i]);
 	return steering_confirm(s, "give up these blocks");
 }
 

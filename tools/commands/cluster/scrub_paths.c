@@ -63,12 +63,15 @@ struct member_list { /* an answer to KV_SCRUB_BAD */
 	uint32_t id;
 	uint64_t last;
 	bool halted, salvaged;
+	bool is_stuck; /* it cannot serve */
 	struct dec rest;
 };
 
-static struct member_list list_of(uint32_t id, struct slice answer)
+static struct member_list list_of(const struct census *c, uint32_t group, uint32_t id,
+				  struct slice answer)
 {
-	struct member_list l = {.id = id};
+	struct member_list l = {
+		id, .is_stuck = kv_report_group(c->survey.of[id], group)->repair == KV_REPAIR_WAITS};
 
 	dec_init(&l.rest, answer);
 	l.last = dec_u64(&l.rest);
@@ -77,27 +80,31 @@ static struct member_list list_of(uint32_t id, struct slice answer)
 	return l;
 }
 
-/* A rescue may add entries from other logs. They must count as written before the loss. */
+/* The entries of all logs must count as written before the loss. */
 static bool goes_first(const struct member_list *a, const struct member_list *b)
 {
 	return a->salvaged != b->salvaged ? a->salvaged : a->last > b->last;
 }
 
-/* A salvaged copy goes on alone, and gets no mends from halted members. */
+/* A salvaged copy goes on alone, and gets no mends from halted members. If all are halted and stuck,
+ * one of them must become that copy. */
 static void take_lists(struct bad_blocks *b, const struct member_list *lists, uint32_t count)
 {
 	const struct member_list *best = lists, *end = lists + count;
 	uint32_t copies = b->err != 0;
-	bool counts[GROUP_REPLICAS_MAX];
+	bool counts[GROUP_REPLICAS_MAX], all_stuck = true;
 	json_t *seen = json_object();
 
-	for (const struct member_list *l = lists; l < end; l++)
+	for (const struct member_list *l = lists; l < end; l++) {
 		best = goes_first(l, best) ? l : best;
+		all_stuck &= l->halted && l->is_stuck;
+	}
 	b->member = best->id;
 	b->is_halted = best->halted;
 	for (uint32_t i = 0; i < count; i++) {
-		counts[i] = &lists[i] == best || !best->salvaged || !lists[i].halted;
-		b->bypassed = counts[i] ? b->bypassed : lists[i].id;
+		counts[i] = &lists[i] == best || !(best->salvaged || all_stuck) || !lists[i].halted;
+		if (!counts[i])
+			b->bypassed.ids[b->bypassed.count++] = lists[i].id;
 		copies += counts[i];
 	}
 	for (uint32_t i = 0; i < count; i++)
@@ -132,7 +139,7 @@ void bad_blocks_find(struct steering *s, uint32_t group, const struct kv_id_set 
 	(void)asking_run(&a); /* each item has its error */
 	for (uint32_t i = 0; i < a.count && i < asked; i++) {
 		if (!a.items[i].err) {
-			lists[count++] = list_of(ids[i], buf_slice(&a.items[i].reply));
+			lists[count++] = list_of(s->census, group, ids[i], buf_slice(&a.items[i].reply));
 		} else if (a.items[i].err != ERR_NO_GROUP) {
 			b->absent = ids[i];
 			b->err = a.items[i].err;

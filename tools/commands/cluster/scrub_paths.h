@@ -11,9 +11,9 @@ struct bad_blocks {	 /* of a group, which no running member can read. Starts as 
 	uint32_t absent; /* a silent member or learner, which may be able to read them; or 0 */
 	int err;	 /* of a running one; the list is then empty */
 	bool has_other_damage;
-	bool has_dead;	   /* a member or learner is among the dead ones */
-	bool is_halted;	   /* `member` waits for a rescue */
-	uint32_t bypassed; /* a halted member, which may be able to read them; or 0 */
+	bool has_dead;		    /* a member or learner is among the dead ones */
+	bool is_halted;		    /* `member` waits for a rescue */
+	struct kv_members bypassed; /* halted members, which may be able to read them */
 };
 
 /* Nodes in @dead do not count as absent. */

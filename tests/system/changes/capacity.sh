@@ -61,6 +61,7 @@ test_an_idle_mount_causes_no_flush() {
 	before=$(flushed_at)
 	touch "$MNT/file"
 	until_true 30 has_flushed_since "$before"
+	umount "$MNT" # the renewals of two mounts could leave no quiet time
 	soon rests
 	before=$(flushed_at)
 	another_mount rw # its session changes only meta

@@ -175,9 +175,12 @@ beside_a_writer() { # beside_a_writer COMMAND...: it overwrites at full speed, a
 	local i=0 rc=0
 	touch "$T/working"
 	while [ -e "$T/working" ]; do
-		# A transfer holds replaced data. So overwrites may fail, too, but only after new data has.
-		dd if="$T/pool" of="$MNT/d0/busy" bs=1M count=4 conv=notrunc 2>"$T/busy.out" ||
-			{ no_space "$T/busy.out" && no_space "$T/dd.out"; } || exit
+		# A transfer holds replaced data. So overwrites may fail, too, but only while new data does.
+		if ! dd if="$T/pool" of="$MNT/d0/busy" bs=1M count=4 conv=notrunc 2>"$T/busy.out"; then
+			no_space "$T/busy.out" || exit
+			no_space "$T/dd.out" || put "$MNT" d0/more$((i += 1)) 1 || true
+			no_space "$T/dd.out" || exit
+		fi
 		put "$MNT" d0/more$((i += 1)) 1 || no_space "$T/dd.out"
 	done &
 	"$@" || rc=$?

@@ -16,6 +16,7 @@
 /* On a root whose group the driver has set: the group of an unfinished walk, or VOLUME_NO_GROUP. */
 #define NOTE_NAME   "trusted.csi.group"
 #define ACL_NAME    "system.posix_acl_access"
+#define ACL_DEFAULT "system.posix_acl_default"
 #define ACL_VERSION 2u
 #define ACL_ENTRIES 511u /* the most that paxfs stores */
 #define DEPTH_MAX   512u /* each level takes a descriptor; deeper files keep their group */
@@ -29,6 +30,7 @@ struct root_acl {
 		uint32_t id;
 	} entries[ACL_ENTRIES + 2];
 	size_t count;
+	bool is_stored; /* or else made from the mode */
 };
 
 /* For calls that take no O_PATH descriptor. Unlike a name, no pod can turn it into a symbolic link. */
@@ -73,16 +75,17 @@ static size_t acl_bytes(size_t count)
 	return sizeof(uint32_t) + count * sizeof(struct root_acl_entry);
 }
 
-static int acl_read(int root, mode_t mode, struct root_acl *a)
+static int acl_read(int root, const char *name, mode_t mode, struct root_acl *a)
 {
 	char link[LINK_SIZE];
-	ssize_t got = getxattr(link_of(root, link), ACL_NAME, a, acl_bytes(ACL_ENTRIES));
+	ssize_t got = getxattr(link_of(root, link), name, a, acl_bytes(ACL_ENTRIES));
 
 	if (got < 0 && errno != ENODATA)
 		return errno;
 	a->version = htole32(ACL_VERSION);
 	a->count = got > 0 ? (size_t)got / sizeof(a->entries[0]) : 0;
-	if (!a->count) {
+	a->is_stored = a->count > 0;
+	if (!a->is_stored) {
 		(void)acl_put(a, ACL_USER_OBJ, UINT32_MAX, mode >> 6);
 		(void)acl_put(a, ACL_GROUP_OBJ, UINT32_MAX, mode >> 3);
 		(void)acl_put(a, ACL_OTHER, UINT32_MAX, mode);
@@ -90,21 +93,44 @@ static int acl_read(int root, mode_t mode, struct root_acl *a)
 	return 0;
 }
 
-/* @group gets the rights that @mode gives to groups, so no other entry gains or loses any. */
-static int acl_admit(int root, mode_t mode, gid_t group)
+/* kubelet makes a subPath as root, and then gives it the root's mode, which widens its mask. Other new
+ * files keep the narrow mask, and so get the modes of the usual umask. An admin's rights stay. */
+static int acl_admit_to_new(int root, mode_t mode, gid_t group)
 {
 	struct root_acl a = {0};
-	int error = acl_read(root, mode, &a);
+	int error = acl_read(root, ACL_DEFAULT, mode & ~(mode_t)S_IWOTH, &a);
+	unsigned mask = a.is_stored ? le16toh(a.entries[1].rights) : ACL_READ | ACL_EXECUTE;
+	bool has_mask = a.count > 3;
+
+	if (error || acl_put(&a, ACL_GROUP, group, mode >> 3))
+		return error;
+	if (!has_mask)
+		(void)acl_put(&a, ACL_MASK, UINT32_MAX, mask);
+	return set_attribute(root, ACL_DEFAULT, &a, acl_bytes(a.count));
+}
+
+/* @group gets the rights that @mode gives to groups, so no other entry gains or loses any. An entry that
+ * is there already leaves the default ACL as its admin, or an earlier version, has left it. */
+static int acl_admit(int root, mode_t mode, gid_t group, bool to_new_files)
+{
+	struct root_acl a = {0};
+	int error = acl_read(root, ACL_NAME, mode, &a);
 
 	if (error || acl_put(&a, ACL_GROUP, group, mode >> 3))
 		return error;
 	(void)acl_put(&a, ACL_MASK, UINT32_MAX, mode >> 3);
-	return set_attribute(root, ACL_NAME, &a, acl_bytes(a.count));
+	error = to_new_files ? acl_admit_to_new(root, mode, group) : 0;
+	return error ? error : set_attribute(root, ACL_NAME, &a, acl_bytes(a.count));
 }
 
 /* ---- changing the group ---- */
 
-/* The group comes last, and says that the file and all below it are done. */
+static mode_t opened(mode_t mode)
+{
+	return S_ISLNK(mode) ? mode : mode | (S_ISDIR(mode) ? S_ISGID | S_IRWXG : S_IRGRP | S_IWGRP);
+}
+
+/* Group and mode together say that the file and all below it are done. */
 static int regroup(int fd, gid_t group)
 {
 	char link[LINK_SIZE];
@@ -113,8 +139,8 @@ static int regroup(int fd, gid_t group)
 
 	if (fstat(fd, &st) != 0)
 		return errno;
-	mode = st.st_mode | (S_ISDIR(st.st_mode) ? S_ISGID | S_IRWXG : S_IRGRP | S_IWGRP);
-	if (mode != st.st_mode && !S_ISLNK(mode) && chmod(link_of(fd, link), mode & ALLPERMS) != 0)
+	mode = opened(st.st_mode);
+	if (mode != st.st_mode && chmod(link_of(fd, link), mode & ALLPERMS) != 0)
 		return errno;
 	return fchownat(fd, "", (uid_t)-1, group, AT_EMPTY_PATH) == 0 ? 0 : errno;
 }
@@ -151,10 +177,9 @@ static int visit(struct walk *w, int dir, const char *name)
 		return errno;
 	if (fstat(fd, &st) != 0)
 		error = errno;
-	else if (st.st_gid != w->group && S_ISDIR(st.st_mode) && w->depth < DEPTH_MAX)
-		error = descend(w, fd);
-	else if (st.st_gid != w->group)
-		error = regroup(fd, w->group);
+	else if (st.st_gid != w->group || st.st_mode != opened(st.st_mode))
+		error = S_ISDIR(st.st_mode) && w->depth < DEPTH_MAX ? descend(w, fd)
+								    : regroup(fd, w->group);
 	close(fd);
 	return error;
 }
@@ -222,8 +247,9 @@ static int change_group(int root, gid_t group)
 	if (fstat(root, &st) != 0)
 		return errno;
 	error = set_note(root, group);
-	if (!error && st.st_gid != group) /* a pod of the former group may still run */
-		error = acl_admit(root, st.st_mode | S_IRWXG, st.st_gid);
+	/* A pod of the former group may still run. */
+	if (!error && st.st_gid != group && (st.st_mode & S_ISGID))
+		error = acl_admit(root, st.st_mode | S_IRWXG, st.st_gid, false);
 	if (!error)
 		error = regroup_all(root, group);
 	return error ? error : set_note(root, VOLUME_NO_GROUP);
@@ -250,19 +276,23 @@ int fs_group_apply(int root, const struct volume_request *r, const char *target)
 	CHECK(r->group != VOLUME_NO_GROUP);
 	if (fstat(root, &st) != 0)
 		return errno;
-	if (!(st.st_mode & S_ISGID))
-		return set_first_group(root, st.st_mode, r->group);
 	noted = getxattr(link_of(root, link), NOTE_NAME, &note, sizeof(note)) >= 0;
 	if (!noted && errno != ENODATA)
 		return errno;
-	if (!provisioned && !noted) /* its admin has chosen the group */
-		return 0;
-	if (!provisioned || r->mode == CSI__ACCESS_MODE__MODE__MULTI_NODE_MULTI_WRITER)
-		return st.st_gid == r->group ? 0 : acl_admit(root, st.st_mode, r->group);
+	if (!provisioned || r->mode == CSI__ACCESS_MODE__MODE__MULTI_NODE_MULTI_WRITER) {
+		if (!(st.st_mode & S_ISGID))
+			return set_first_group(root, st.st_mode, r->group);
+		if (!provisioned && !noted) /* its admin has chosen the group */
+			return 0;
+		return st.st_gid == r->group ? 0 : acl_admit(root, st.st_mode, r->group, true);
+	}
 	/* A walk trusts each directory's group, so an unfinished one must end before the next begins. */
 	if (note != VOLUME_NO_GROUP) {
 		st.st_gid = le32toh(note);
+		st.st_mode |= S_ISGID;
 		error = change_group(root, st.st_gid);
 	}
-	return error || st.st_gid == r->group ? error : change_group(root, r->group);
+	if (error || (st.st_gid == r->group && (st.st_mode & S_ISGID)))
+		return error;
+	return change_group(root, r->group);
 }

@@ -246,6 +246,45 @@ test_a_changed_fs_group() {
 	release v $v one static "$own"{,.shared,.back}
 }
 
+test_the_first_fs_group_gets_existing_files() {
+	local v=/pvc-0a1b2c3d-0000-4000-8000-000000000002
+	local own=${v#/}
+	install -d -m 700 "$MNT$v"{,/d}
+	install -d -m 700 -g 2000 "$MNT$v/copied"
+	install -m 600 /dev/null "$MNT$v/d/f"
+	install -m 600 -g 2000 /dev/null "$MNT$v/copied/f"
+	ACCESS_MODE=7 FS_GROUP=2000 publish v $v "$own"
+	as_user 2000 touch "$K/pods/$own"/{new,d/f,copied/f}
+	gives '' getfacl -s "$MNT$v"
+	chmod 600 "$MNT$v/d/f"
+	ACCESS_MODE=7 FS_GROUP=2000 publish v $v "$own.again"
+	gives 600 stat -c %a "$MNT$v/d/f"
+	release v $v "$own"{,.again}
+}
+
+make_sub_path() { mkdir "$1" && chmod --reference "${1%/*}" "$1"; } # as kubelet does
+test_each_fs_group_can_write_to_a_new_sub_path() {
+	local group
+	mkdir "$MNT/parts" "$MNT/inherits"
+	for group in 2000 2001 2002; do FS_GROUP=$group publish parts /parts $group; done
+	for group in 2000 2001 2002; do
+		make_sub_path "$K/pods/$group/$group"
+		as_user $group mkdir "$K/pods/$group/$group/d"
+		as_user $group touch "$K/pods/$group/$group/d/f"
+		gives '2755;644' stat -c %a "$MNT/parts/$group"/d{,/f}
+	done
+	exits 1 denied as_user 2003 touch "$K/pods/2000/2001/f"
+	setfacl -k "$MNT/parts" # as 0.6.0 has left it
+	FS_GROUP=2001 publish parts /parts again
+	gives '' getfacl -sd "$MNT/parts"
+	release parts /parts 2000 2001 2002 again
+	setfacl -d -m g::rwx,o::- "$MNT/inherits" # an admin's choice
+	for group in 2000 2001; do FS_GROUP=$group publish inherits /inherits $group; done
+	as_user 2001 touch "$K/pods/2001/f"
+	gives 660 stat -c %a "$MNT/inherits/f"
+	release inherits /inherits 2000 2001
+}
+
 test_a_full_volume_keeps_no_pod_back() {
 	ask volume create /full --quota 4K
 	FS_GROUP=2000 publish full /full one

@@ -7,6 +7,7 @@
 
 #define PROVISIONED_BY "pv.kubernetes.io/provisioned-by"
 #define ENFORCE	       "enforceAccessModes"
+#define SERVER_DISK    "data-store-"
 #define UID_LEN	       36u
 #define BAD_SIZE       "the size must be between 1 byte and 1Ei"
 
@@ -68,11 +69,25 @@ static json_t *class_of(const struct kube_objects *all, json_t *claim)
 			       old ? kube_text(old, "") : kube_text(claim, "spec.storageClassName"));
 }
 
-static const char *obstacle(json_t *claim, json_t *class)
+/* The Helm chart's servers have these claims, in the namespace of the controller's ConfigMap. */
+static bool is_server_disk(const struct csi_config *c, json_t *claim)
+{
+	const char *home = kube_text(claim, "metadata.namespace");
+	size_t len = strlen(home);
+
+	return c->config_map && strncmp(c->config_map, home, len) == 0 && c->config_map[len] == '/' &&
+	       has(claim, "metadata.labels.app", "store") &&
+	       strncmp(kube_text(claim, "metadata.name"), SERVER_DISK, strlen(SERVER_DISK)) == 0;
+}
+
+static const char *obstacle(const struct csi_config *c, json_t *claim, json_t *class)
 {
 	size_t known_parameters =
 		has(class, "parameters." ENFORCE, "true") || has(class, "parameters." ENFORCE, "false");
 
+	if (is_server_disk(c, claim))
+		return "a server cannot keep its disk in its own store: name another class in the "
+		       "chart's value store.storageClass";
 	if (has(claim, "spec.volumeMode", "Block"))
 		return "paxfs has no block volumes: use volumeMode Filesystem";
 	if (kube_member(claim, "spec.selector"))
@@ -94,7 +109,7 @@ static enum decision decide_unbound(const struct csi_config *c, const struct kub
 				    json_t *claim, struct msg *why)
 {
 	json_t *class = class_of(all, claim);
-	const char *refusal = obstacle(claim, class);
+	const char *refusal = obstacle(c, claim, class);
 	struct msg name;
 
 	msg_set(&name, 0, "pvc-%s", kube_text(claim, "metadata.uid"));

@@ -18,7 +18,7 @@
 #define RETAIN		 SPEC("'persistentVolumeReclaimPolicy': 'Retain'")
 #define ENDING		 METADATA("'deletionTimestamp': 'now'")
 
-static const struct csi_config config = {.name = "paxfs.csi", .prefix = "/k"};
+static const struct csi_config config = {.name = "paxfs.csi", .prefix = "/k", .config_map = "home/map"};
 static struct kube_objects all;
 static json_t *claim, *volume;
 static struct msg why;
@@ -155,6 +155,19 @@ static void unsupported_claims_are_refused(void)
 	}
 }
 
+#define SERVER(home, name, app)                                                                    \
+	METADATA("'namespace': '" home "', 'name': '" name "', 'labels': {'app': '" app "'}")
+
+static void only_a_servers_disk_is_refused(void)
+{
+	CHECK_INT_EQ(pending(SERVER("home", "data-store-0", "store")), DECIDE_REFUSE_PROVISION);
+	CHECK_CONTAINS(why.text, "its own store");
+	CHECK_INT_EQ(pending(SERVER("hom", "data-store-0", "store")), DECIDE_PROVISION);
+	CHECK_INT_EQ(pending(SERVER("shop", "data-store-0", "store")), DECIDE_PROVISION);
+	CHECK_INT_EQ(pending(SERVER("home", "logs", "store")), DECIDE_PROVISION);
+	CHECK_INT_EQ(pending(SERVER("home", "data-store-0", "shop")), DECIDE_PROVISION);
+}
+
 static void a_directory_is_made_once(void)
 {
 	begin_provisioned();
@@ -252,6 +265,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(an_odd_claim_spoils_no_list),
 	CHECK_TEST(only_own_claims_get_a_volume),
 	CHECK_TEST(unsupported_claims_are_refused),
+	CHECK_TEST(only_a_servers_disk_is_refused),
 	CHECK_TEST(a_directory_is_made_once),
 	CHECK_TEST(a_claim_expands_only_its_own_volume),
 	CHECK_TEST(a_deletion_needs_every_condition),

@@ -27,6 +27,10 @@ apiVersion: v1
 kind: ServiceAccount
 metadata: {name: controller, namespace: paxfs}
 ---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: updater, namespace: paxfs}
+---
 # The controller notes here where the store's servers are. It stays as long as the keys.
 apiVersion: v1
 kind: ConfigMap
@@ -63,10 +67,23 @@ metadata: {name: controller, namespace: paxfs}
 rules: [{apiGroups: [""], resources: [configmaps], resourceNames: [addresses], verbs: [patch]}]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: updater, namespace: paxfs}
+rules:
+  - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
+  - {apiGroups: [apps], resources: [controllerrevisions, daemonsets], verbs: [list]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata: {name: controller, namespace: paxfs}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: controller}
 subjects: [{kind: ServiceAccount, name: controller, namespace: paxfs}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: updater, namespace: paxfs}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: updater}
+subjects: [{kind: ServiceAccount, name: updater, namespace: paxfs}]
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -196,6 +213,32 @@ spec:
       volumes:
         - {name: addresses, configMap: {name: addresses, optional: true}}
         - {name: key, secret: {secretName: admin-key, items: [{key: key, path: key}], defaultMode: 0400}}
+---
+# It is no part of the controller, which cannot start before the store exists.
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: updater, namespace: paxfs}
+spec:
+  selector: {matchLabels: {app: updater}}
+  strategy: {type: Recreate} # it acts only if the new image starts
+  template:
+    metadata: {labels: {app: updater}}
+    spec:
+      nodeSelector: {"kubernetes.io/os":"linux"}
+      serviceAccountName: updater
+      containers:
+        - name: updater
+          image: "@IMAGE@"
+          command: [paxfs-store, update, anchors]
+          resources: {"requests":{"cpu":"10m","memory":"64Mi"}}
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+            readOnlyRootFilesystem: true
+            runAsUser: 65534
+            seccompProfile: {type: RuntimeDefault}
+          volumeMounts: [{name: tmp, mountPath: /tmp}]
+      volumes: [{name: tmp, emptyDir: {}}]
 ---
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver

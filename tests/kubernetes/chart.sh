@@ -34,7 +34,7 @@ test_wrong_values() {
 test_values_reach_the_pods() {
 	helm template $CHART --set 'image=i,namespace=other,kubeletDir=/k,imagePullSecrets[0].name=pull' >"$T/all"
 	fails '' grep -E '/var/lib/kubelet|namespace: paxfs|paxfs\.svc' "$T/all"
-	prints 4 grep -c 'imagePullSecrets: .*"pull"' "$T/all"
+	prints 5 grep -c 'imagePullSecrets: .*"pull"' "$T/all"
 }
 
 test_install() {
@@ -115,6 +115,14 @@ test_growth_to_five() {
 	undisturbed
 }
 
+# As under Argo CD, no check of the chart runs.
+test_servers_with_data_come_back() {
+	driver scale statefulset/store --replicas 3
+	soon prints 5 driver get statefulset/store -o 'jsonpath={.spec.replicas}'
+	soon are_ready 5
+	undisturbed
+}
+
 test_only_a_drained_server_leaves() {
 	fails 'store-4 still has its disk' helm upgrade paxfs $CHART --reuse-values --set store.servers=4
 	fails 'has the disks of a store' helm upgrade paxfs $CHART --reuse-values --set store.outside=10.0.0.1
@@ -146,17 +154,16 @@ test_a_second_install_finds_data_and_keys() {
 }
 
 test_the_secrets_and_the_first_disk_are_lost() {
-	driver delete secrets admin-key mount-key
-	helm upgrade paxfs $CHART --reuse-values
 	add_disk "$(machine_of store-0)"
-	STEPS=2 typed 'Replace a disk'
-	soon has_logged store-0 'a new store needs an empty disk on store-1'
-	driver delete pod store-1
+	driver scale statefulset/store --replicas 0
+	awaits delete -n paxfs pods -l app=store
+	driver delete secret/{admin,mount}-key pvc/data-store-0
+	driver scale statefulset/store --replicas 4
 	soon are_ready 4
+	soon shows . driver get secret mount-key -o 'jsonpath={.data.key}'
 	driver get secret mount-key -o 'jsonpath={.data.key}' | base64 -d | install -m 600 /dev/stdin "$T/key"
 	PAXFS_KEY_FILE=$T/key command paxfs get -e "$(servers .status.podIP | paste -sd,)" "$(path_of data)/log" | cmp - /run/written
 }
-has_logged() { driver logs "$1" | grep -- "$2"; }
 
 test_the_store_is_clean() { soon paxfs fsck; }
 
@@ -165,5 +172,8 @@ test_retained_disks_prevent_a_new_store() {
 	helm uninstall paxfs
 	driver delete --timeout ${WAIT_S}s pvc,secrets --all
 	soon fails 'a disk of an earlier store' helm install paxfs $CHART --set image=$IMAGE --dry-run=server
+	for node in node{1..3}; do add_disk "$node"; done
+	helm template $CHART --set image=$IMAGE | kubectl apply -f -
+	soon shows 'belongs to an earlier store' driver logs store-0
 }
 run_tests

@@ -147,9 +147,18 @@ control_plane() {
 		clusters: [{name: test, cluster: {server: "https://$ADDRESS", certificate-authority: /etc/kube/cert}}]
 		users: [{name: admin, user: {token: "$token"}}]
 	END
+	cat >admission <<-END
+		apiVersion: apiserver.config.k8s.io/v1
+		kind: AdmissionConfiguration
+		plugins:
+		  - name: PodSecurity
+		    configuration:
+		      {apiVersion: pod-security.admission.config.k8s.io/v1, kind: PodSecurityConfiguration, defaults: {enforce: baseline}}
+	END
 	daemon etcd etcd --data-dir /var/etcd --unsafe-no-fsync
 	daemon apiserver kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address $ADDRESS --secure-port 443 \
 		--tls-cert-file cert --tls-private-key-file key --token-auth-file tokens --authorization-mode RBAC \
+		--admission-control-config-file admission \
 		--service-account-issuer "https://$ADDRESS" --service-account-key-file key --service-account-signing-key-file key \
 		--service-cluster-ip-range 10.96.0.0/24 --allow-privileged --kubelet-preferred-address-types InternalIP
 	await 240 curl -f --cacert cert -H "Authorization: Bearer $token" https://$ADDRESS/readyz

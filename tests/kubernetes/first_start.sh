@@ -79,7 +79,7 @@ test_start() {
 test_a_missing_server_may_have_data() {
 	start 1
 	start 2
-	refuses 1 'needs an empty disk on s3'
+	refuses 1 'waiting until s3 starts'
 }
 
 test_a_kill_after_each_step() {
@@ -131,7 +131,7 @@ test_only_one_disk_remembers_the_store() {
 	stop 1
 	lose mount-key
 	start 1
-	refuses 1 'needs an empty disk on s3'
+	refuses 1 'a server has data'
 }
 
 test_a_majority_makes_the_secrets_again() {
@@ -142,6 +142,19 @@ test_a_majority_makes_the_secrets_again() {
 	are_one_store 1 2 3
 	prints text with mount-key get /file
 	prints '[2,3,4]' jq -c '[.nodes[].id]' < <(with admin-key nodes -o json)
+}
+
+test_a_revoked_key_is_not_restored() {
+	local key name
+	key_of mount-key >"$T/former"
+	lose mount-key
+	soon prints "$(<"$T/former")" key_of mount-key
+	key=$(with mount-key access key)
+	name=$(with admin-key access ls -o json | jq -er --arg key "${key%% *}" '.passes[] | select(.key == $key).name')
+	with admin-key access revoke "$name"
+	lose mount-key
+	soon key_of mount-key
+	prints text with mount-key get /file
 }
 
 test_two_empty_disks_wait_for_a_rescue() {
@@ -179,5 +192,6 @@ test_end() {
 	wipe 1 2 3 4
 	rm -r $ACCOUNT
 	kubectl delete namespace first-start --wait=false
+	kubectl delete clusterrole,clusterrolebinding paxfs-store
 }
 run_tests

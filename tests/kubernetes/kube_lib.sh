@@ -26,6 +26,7 @@ prints() { # prints TEXT COMMAND...
 	got=$("${@:2}") || return
 	[ "$got" = "$1" ] || die "${*:2}: \"$got\" instead of \"$1\""
 }
+shows() { "${@:2}" | grep -E -- "$1"; } # shows PATTERN COMMAND...
 fails() { # fails PATTERN COMMAND...
 	local got
 	if got=$("${@:2}" 2>&1) || ! grep -q -- "$1" <<<"$got"; then die "${*:2}: \"$got\" instead of \"$1\""; fi
@@ -78,7 +79,7 @@ add_disk() { # add_disk NODE: a local volume of the default class
 
 add_nodes() { # add_nodes NUMBER...
 	local n
-	for n; do /kubernetes-cluster.sh add_node "$n" 3>&-; done
+	for n; do [ -d "/nodes/node$n" ] || /kubernetes-cluster.sh add_node "$n" 3>&-; done
 	for n; do soon kubectl wait --for condition=Ready "node/node$n"; done
 }
 kubelet_of() { pgrep -x kubelet | grep -Fxf "/sys/fs/cgroup/$1/cgroup.procs"; }
@@ -86,7 +87,7 @@ on() { nsenter --mount --pid --uts --target "$(kubelet_of "$1")" "${@:2}"; }
 mounts_on() { on "$1" sed -n '/ fuse\.paxfs/p' /proc/mounts; }
 driver() { kubectl -n paxfs "$@"; }
 driver_is_steady() {
-	driver get pods -l app!=store -o json |
+	driver get pods -l 'app notin (store,updater)' -o json |
 		jq -e --argjson nodes "$(kubectl get nodes -o name | wc -l)" \
 			'[.items[] | .status.containerStatuses[0].ready and .metadata.deletionTimestamp == null] | all and length == 2 * $nodes + 2'
 }

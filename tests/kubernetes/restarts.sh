@@ -65,7 +65,7 @@ test_update() {
 	STEPS=2 typed 'Update'
 	IMAGE=${IMAGE%:*}:2 typed 'Update without Helm'
 	await_driver
-	prints 6 grep -c ':2$' < <(driver get pods -o 'custom-columns=:.spec.containers[0].image')
+	prints 7 grep -c ':2$' < <(driver get pods -o 'custom-columns=:.spec.containers[0].image')
 	undisturbed
 	new_pod_works after-update
 }

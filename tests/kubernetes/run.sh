@@ -16,7 +16,8 @@ share() { # the cluster sees nothing else of this tree
 	install -CD -t "$SHARE/bin" "$BUILD"/paxfs{,-csi}
 	install -C packaging/kubernetes/paxfs-store.sh "$SHARE/bin/paxfs-store"
 	ln -sf paxfs "$SHARE/bin/mount.paxfs"
-	mkdir -p "$SHARE/tree/build"
+	mkdir -p "$SHARE/tree/build/released"
+	git archive a3c23f6a packaging/helm | tar -x -C "$SHARE/tree/build/released"
 	cp -r --remove-destination --parents docs/connect/{kubernetes,containers}.md {packaging,tests}/kubernetes packaging/{helm,compose.yaml} \
 		tests/system/lib/lib.sh "$SHARE/tree"
 }
@@ -60,11 +61,11 @@ if [ "${1:-}" = --up ]; then
 	exit
 fi
 
-[ $# -gt 0 ] || set -- install manual pods restarts outages access_modes driver_cases controller_cases removal compose first_start chart
+[ $# -gt 0 ] || set -- install manual pods restarts outages access_modes driver_cases controller_cases removal compose first_start slips chart
 passed=0
 failed=0
 for name; do
-	inside timeout -k 10 "${LIMIT_S:-1800}" bash "/share/tree/tests/kubernetes/$name.sh" </dev/null 2>&1 | tee "$SHARE/log/$name.txt" |
+	inside timeout -k 10 "${LIMIT_S:-3600}" bash "/share/tree/tests/kubernetes/$name.sh" </dev/null 2>&1 | tee "$SHARE/log/$name.txt" |
 		grep --line-buffered -v '^[0-9]* passed, ' || true
 	if [[ $(tail -n 1 "$SHARE/log/$name.txt") =~ ^([0-9]+)\ passed,\ ([0-9]+)\ failed$ ]]; then
 		passed=$((passed + BASH_REMATCH[1]))

@@ -9,5 +9,5 @@ cd "${1:-$here/../..}"
 
 shopt -s globstar nullglob
 mapfile -t sources < <(c_files "${PRODUCT_FOLDERS[@]}" csi | grep -vx -e base/failpoint.h -e tools/paxfs_main.c)
-problems_from < <(perl "$here/advice.pl" "${sources[@]}" docs/**/*.md man/* packaging/**/*.{yml,yaml} 2>&1)
+problems_from < <(perl "$here/advice.pl" "${sources[@]}" docs/**/*.md man/* packaging/**/*.{yml,yaml,tpl} 2>&1)
 finish

@@ -12,7 +12,7 @@ store:
   outside: []
   # 0 means three, or as many as have disks already.
   servers: 0
-  # Each server's disk. Kubernetes refuses a later change. An empty class means the cluster's default.
+  # Each server's disk. An empty class means the cluster's default at the first install.
   storageClass: ""
   size: 10Gi
   # Lets servers share a machine, for trials. The loss of that machine can then lose the store.
@@ -34,10 +34,12 @@ anchor:
 
 controller:
   replicas: 2
+  # The pod `updater` has the same two settings.
   nodeSelector: {kubernetes.io/os: linux}
   resources: {requests: {cpu: 10m, memory: 64Mi}}
 
 # StorageClasses by name. Each may have annotations, mountOptions, parameters and a reclaimPolicy.
+# A new class gets the parameter below, unless you set it to "false", or to "" for none.
 classes:
   paxfs:
     reclaimPolicy: Delete

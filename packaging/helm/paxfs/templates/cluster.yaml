@@ -6,7 +6,7 @@ kind: Namespace
 metadata:
   name: {{ .Values.namespace }}
   labels: {pod-security.kubernetes.io/enforce: privileged}
-  annotations: {helm.sh/resource-policy: keep} # it holds the disks and the keys
+  annotations: {{ include "paxfs.keep" . }} # it holds the disks and the keys
 ---
 {{- end }}
 # GKE admits critical pods only to a namespace that has a quota for them.

@@ -24,7 +24,7 @@ kind: ConfigMap
 metadata:
   name: addresses
   namespace: {{ .Values.namespace }}
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: {{ include "paxfs.keep" . }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

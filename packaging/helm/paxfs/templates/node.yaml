@@ -1,3 +1,14 @@
+{{- $selector := .Values.node.nodeSelector | default dict }}
+{{- $present := lookup "apps/v1" "DaemonSet" .Values.namespace "node" }}
+{{- if dig "status" "numberReady" 0 $present }}
+{{- $fits := false }}
+{{- range (lookup "v1" "Node" "" "").items }}
+{{- $fits = deepEqual .metadata.labels (merge (deepCopy $selector) .metadata.labels) | or $fits }}
+{{- end }}
+{{- if not $fits }}
+{{- fail "no machine has the labels of node.nodeSelector, so this would end all mounts: label the machines first" }}
+{{- end }}
+{{- end }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {name: anchor, namespace: {{ .Values.namespace }}}

@@ -1,42 +1,37 @@
 {{- $namespace := .Values.namespace }}
 {{- $store := .Values.store }}
-{{- $disks := 0 }}
-{{- range (lookup "v1" "PersistentVolumeClaim" "" "").items }}
-{{- if and (regexMatch "^data-store-[0-9]+$" .metadata.name) (not .metadata.deletionTimestamp) }}
-{{- if eq .metadata.namespace $namespace }}
-{{- $disks = trimPrefix "data-store-" .metadata.name | atoi | add1 | max $disks }}
-{{- else if or (lookup "v1" "Secret" .metadata.namespace "admin-key") (lookup "v1" "ConfigMap" .metadata.namespace "addresses") }}
-{{- fail (printf "this cluster has a store already: add --set namespace=%s" .metadata.namespace) }}
-{{- end }}
-{{- end }}
-{{- end }}
+{{- $claims := include "paxfs.claims" . | fromJson }}
+{{- $needed := int $claims.needed }}
 {{- if $store.outside }}
-{{- if $disks }}
+{{- if $needed }}
 {{- fail (printf "the namespace %s has the disks of a store: omit store.outside, or choose another namespace" $namespace) }}
 {{- end }}
 {{- else }}
-{{- if not $disks }}
-{{- range (lookup "v1" "PersistentVolume" "" "").items }}
-{{- $claim := dig "spec" "claimRef" dict . }}
-{{- if eq (dig "spec" "csi" "driver" "" .) "paxfs.csi" }}
-{{- fail (printf "the PersistentVolume %s belongs to an earlier store: name that store in store.outside, restore the claims of its disks, or delete its volumes" .metadata.name) }}
-{{- else if and (eq .status.phase "Released") (eq (get $claim "namespace") $namespace) (hasPrefix "data-store-" (get $claim "name")) }}
-{{- fail (printf "the PersistentVolume %s is a disk of an earlier store: bind it to a new claim %s, or delete it" .metadata.name $claim.name) }}
+{{- $present := lookup "apps/v1" "StatefulSet" $namespace "store" }}
+{{- $template := (dig "spec" "volumeClaimTemplates" (list dict) $present | first).spec | default dict }}
+{{- if not (or $claims.classes $present) }}
+{{- include "paxfs.checkNewStore" . }}
 {{- end }}
-{{- end }}
-{{- end }}
-{{- $servers := $store.servers | int | default (max 3 $disks) | int }}
+{{- $servers := $store.servers | int | default (max 3 $needed) | int }}
 {{- if lt $servers 3 }}
 {{- fail "store.servers must be at least 3" }}
-{{- else if lt $servers (int $disks) }}
-{{- fail (printf "store-%d still has its disk: first drain that server, and delete its claim (kubernetes.md, \"Remove a server\")" (sub $disks 1)) }}
+{{- else if lt $servers $needed }}
+{{- fail (printf "store-%d still has its disk: first drain that server, and delete its claim (kubernetes.md, \"Remove a server\")" (sub $needed 1)) }}
 {{- end }}
-{{- range $name, $class := .Values.classes }}
-{{- $isDefault := dig "annotations" "storageclass.kubernetes.io/is-default-class" "" $class | toString | eq "true" }}
-{{- if or (eq $name $store.storageClass) (and $isDefault (not $store.storageClass)) }}
-{{- fail "the servers cannot keep their disks in their own store: name another class in store.storageClass" }}
+{{- $class := include "paxfs.diskClass" (dict "top" . "claims" $claims "template" $template) }}
+{{- with $template }}
+{{- $size := .resources.requests.storage }}
+{{- if or (ne $class (get . "storageClassName")) (ne (include "paxfs.bytes" $size) (include "paxfs.bytes" $store.size)) }}
+{{- $steps := printf "`kubectl -n %s delete statefulset store --cascade=orphan`, which keeps servers and disks" $namespace }}
+{{- with $claims.unbound }}
+{{- $steps = printf "%s. Delete the claims that have no disk with `kubectl -n %s delete pvc %s`" $steps $namespace (join " " .) }}
+{{- end }}
+{{- fail (printf "Kubernetes cannot change a StatefulSet's disks from %s of the class %q to %s of the class %q. Run %s. Then upgrade again. Only new disks get the new values" $size (get . "storageClassName") $store.size $class $steps) }}
 {{- end }}
 {{- end }}
+{{- /* The servers make the Secrets, so that a forced upgrade cannot empty them. Under `helm template`, which
+finds no namespace, they stay in the output, or a tool like Argo CD would prune those of 0.6.0. */}}
+{{- if not (lookup "v1" "Namespace" "" "kube-system") }}
 {{- range list "admin-key" "mount-key" }}
 # The servers fill it in.
 apiVersion: v1
@@ -44,8 +39,9 @@ kind: Secret
 metadata:
   name: {{ . }}
   namespace: {{ $namespace }}
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: {{ include "paxfs.keep" . }}
 ---
+{{- end }}
 {{- end }}
 apiVersion: v1
 kind: ServiceAccount
@@ -55,12 +51,28 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: store, namespace: {{ $namespace }}}
 rules:
-  - {apiGroups: [""], resources: [secrets], resourceNames: [admin-key, mount-key], verbs: [get, patch]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [admin-key, mount-key], verbs: [get, create, patch]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [store], verbs: [get]}
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    resourceNames: [{{ range until $servers }}data-store-{{ . }}, {{ end }}]
+    verbs: [patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata: {name: store, namespace: {{ $namespace }}}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: store}
+subjects: [{kind: ServiceAccount, name: store, namespace: {{ $namespace }}}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: paxfs-store}
+rules: [{apiGroups: [""], resources: [persistentvolumes], verbs: [list]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: paxfs-store}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: paxfs-store}
 subjects: [{kind: ServiceAccount, name: store, namespace: {{ $namespace }}}]
 ---
 # The list is not in the pods' template, so that a new server restarts no other.
@@ -95,13 +107,17 @@ spec:
   podManagementPolicy: Parallel
   selector: {matchLabels: {app: store}}
   template:
-    metadata: {labels: {app: store}}
+    metadata: {labels: {app: store{{ if $store.shareMachines }}, paxfs.csi/shares-machine: "true"{{ end }}}}
     spec:
       {{- if not $store.shareMachines }}
+      # A running pod's rule also binds new pods, so it must spare those that come with shareMachines.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
-            - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: store}}}
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: store}
+                matchExpressions: [{key: paxfs.csi/shares-machine, operator: DoesNotExist}]
       {{- end }}
       enableServiceLinks: false
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
@@ -120,6 +136,8 @@ spec:
             - {name: PAXFS_MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: PAXFS_ENDPOINTS, value: "store.{{ $namespace }}.svc:7400"}
             - {name: PAXFS_KEY_FILE, value: /data/node/key}
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: PAXFS_CLAIM, value: data-$(POD)}
           readinessProbe:
             exec: {command: [paxfs-store, ready]}
             periodSeconds: 10
@@ -144,7 +162,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: {{ $store.size }}}}
-        {{- with $store.storageClass }}
+        {{- with $class }}
         storageClassName: {{ . }}
         {{- end }}
 {{- end }}

@@ -115,20 +115,22 @@ test_growth_to_five() {
 	undisturbed
 }
 
-# As under Argo CD, no check of the chart runs.
-test_servers_with_data_come_back() {
-	driver scale statefulset/store --replicas 3
-	soon prints 5 driver get statefulset/store -o 'jsonpath={.spec.replicas}'
-	soon are_ready 5
-	undisturbed
-}
-
 test_only_a_drained_server_leaves() {
 	fails 'store-4 still has its disk' helm upgrade paxfs $CHART --reuse-values --set store.servers=4
 	fails 'has the disks of a store' helm upgrade paxfs $CHART --reuse-values --set store.outside=10.0.0.1
 	typed 'Remove a server'
 	awaits delete -n paxfs pvc/data-store-4
 	undisturbed
+}
+
+# As under Argo CD, no check of the chart runs.
+test_a_server_with_data_comes_back() {
+	driver scale statefulset/store --replicas 3
+	soon prints 4 driver get statefulset/store -o 'jsonpath={.spec.replicas}'
+	soon are_ready 4
+	undisturbed
+	helm upgrade paxfs $CHART --reuse-values --force-conflicts --set store.servers=5
+	helm upgrade paxfs $CHART --reuse-values --set store.servers=4
 }
 
 test_nothing_is_lost() {

@@ -126,12 +126,15 @@ test_the_notes_name_the_label_for_pod_security() {
 	soon shows 'violates PodSecurity' driver events
 	grep 'kubectl label' "$T/notes" | bash -e
 	soon is_sound
-	start_app
+	HELM_NAMESPACE=paxfs remove_all
 }
 
 test_a_second_install_on_the_same_disks() {
+	add_disks
+	upgrade
+	start_app
 	delete_pods app
-	HELM_NAMESPACE=paxfs typed Uninstall
+	typed Uninstall
 	upgrade 'store.options={--memory=much},kubeletDir=/nowhere'
 	for n in 0 1 2; do soon shows 'Error|Crash' driver get pod store-$n; done
 	upgrade
@@ -232,6 +235,9 @@ test_released_classes_stay() {
 
 test_the_way_back_keeps_the_keys() {
 	helm upgrade paxfs build/released/$CHART --set image=$IMAGE,classes.old.reclaimPolicy=Retain
+	prints "$(</run/keys)" keys
+	upgrade $CLASSES
+	helm rollback paxfs 1
 	prints "$(</run/keys)" keys
 	upgrade $CLASSES
 	soon is_sound

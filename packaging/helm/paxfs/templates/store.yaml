@@ -29,10 +29,9 @@
 {{- fail (printf "Kubernetes cannot change a StatefulSet's disks from %s of the class %q to %s of the class %q. Run %s. Then upgrade again. Only new disks get the new values" $size (get . "storageClassName") $store.size $class $steps) }}
 {{- end }}
 {{- end }}
-{{- /* The servers make the Secrets, so that a forced upgrade cannot empty them. Under `helm template`, which
-finds no namespace, they stay in the output, or a tool like Argo CD would prune those of 0.6.0. */}}
-{{- if not (lookup "v1" "Namespace" "" "kube-system") }}
 {{- range list "admin-key" "mount-key" }}
+{{- /* A forced upgrade would empty an existing Secret, so Helm lets go of it. */}}
+{{- if not (lookup "v1" "Secret" $namespace .) }}
 # The servers fill it in.
 apiVersion: v1
 kind: Secret

@@ -54,7 +54,7 @@ LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_kv) $(LIBS_net) -lcrypto $(LIBS_base)
 # Libraries in dependency order, lowest first: folder a/b becomes liba_b.a. DEPS_ says what a library may
 # use, and unit tests link no more than that. The rooms of fs/ call each other, so they are one library.
 # Scripts read the next line through tests/folders.sh.
-FOLDERS := base net cell wal consensus txn kv kv/client kv/engine kv/lease kv/replica kv/node fs admin serve observe mount
+FOLDERS := base net cell wal consensus txn kv kv/client kv/catalog kv/engine kv/engine/rocks kv/lease kv/replica kv/node fs admin serve observe mount
 ROOMS_fs := fs/*/*.c
 ROOMS_txn := txn/machine/*.c
 ROOMS_kv := kv/roster/*.c kv/roster/plan/*.c kv/access/*.c kv/space/*.c kv/repair/*.c kv/chain/*.c
@@ -70,11 +70,13 @@ DEPS_consensus := base
 DEPS_txn := base
 DEPS_kv := txn net base
 DEPS_kv_client := kv txn net base
+DEPS_kv_catalog := kv_client $(DEPS_kv_client)
 DEPS_kv_engine := cell base
+DEPS_kv_engine_rocks := kv_engine $(DEPS_kv_engine)
 DEPS_kv_lease := kv txn net base
 DEPS_kv_replica := kv_lease kv kv_engine txn consensus wal cell net base
-DEPS_kv_node := kv_client kv_replica $(DEPS_kv_replica)
-DEPS_fs := kv_client kv txn net base
+DEPS_kv_node := kv_catalog kv_client kv_engine_rocks kv_replica $(DEPS_kv_replica)
+DEPS_fs := kv_catalog $(DEPS_kv_catalog)
 DEPS_admin := fs $(DEPS_fs)
 DEPS_serve := fs kv_node $(DEPS_kv_node)
 DEPS_observe := serve $(DEPS_serve)
@@ -155,6 +157,8 @@ library_of = $(subst /,_,$(or $(filter $(1),$(FOLDERS)),$(firstword $(subst /, ,
 test_folder = $(strip $(if $(filter tests/unit/%/,$(dir $(1))),\
 	$(call library_of,$(patsubst tests/unit/%/,%,$(dir $(1)))),\
 	$(patsubst kv,kv_node,$(firstword $(subst _, ,$(notdir $(1)))))))
+# The tests of the engine and of replicas run on RocksDB.
+test_libs = $(call libs_of,$(1)) $(if $(filter kv_engine kv_replica,$(1)),$(BUILD)/libkv_engine_rocks.a)
 
 # There are many of them, and gold links twice as fast. Most test files take longer to optimise than to run, so
 # only a given OPT applies to them. The plain build reports their warnings.
@@ -163,8 +167,13 @@ $(BUILD)/tests/%_test.o: CFLAGS += $(if $(findstring -fsanitize,$(SAN)),-Og -w,\
 	$(if $(filter file,$(origin OPT)),-O0 -U_FORTIFY_SOURCE))
 
 .SECONDEXPANSION:
-$(TEST_BIN): $(BUILD)/%: $(BUILD)/%.o $(BUILD)/libtest.a $$(call libs_of,$$(call test_folder,$$*))
+$(TEST_BIN): $(BUILD)/%: $(BUILD)/%.o $(BUILD)/libtest.a $$(call test_libs,$$(call test_folder,$$*))
 	$(call LINK,$(TEST_LINKER) -lcunit)
+
+# A test takes only the objects that it calls. This links all objects of a library, with only what it may use.
+BORDERS := $(addprefix $(BUILD)/borders/,$(subst /,_,$(FOLDERS)))
+$(BORDERS): $(BUILD)/borders/%: $$(OBJ_$$*) $$(call libs_of,$$*)
+	$(call LINK,$(TEST_LINKER) -nostartfiles -e 0) && : >$@
 
 -include csi/csi.mk packaging/kubernetes/kubernetes.mk packaging/dist/dist.mk
 
@@ -221,8 +230,8 @@ lint-record: lint lint-c ## Analyse all files, and list them in tests/lint/analy
 lint-clang: ## Check that clang accepts all C files, also with the additions of glibc 2.43
 	@CONVERSION="$(CONVERSION_clang)" $(ANALYSE) --clang $(WARN_clang)
 
-tests: $(TEST_BIN) ## Build the test binaries
-tests-quick: $(QUICK_BIN) ## The same without the long ones
+tests: $(TEST_BIN) $(BORDERS) ## Build the test binaries
+tests-quick: $(QUICK_BIN) $(BORDERS) ## The same without the long ones
 helpers: $(HELPER_BIN) ## Build the programs that system tests and benchmarks use
 
 # The same sources in build directories of their own.

@@ -39,9 +39,9 @@ choose_binaries() {
 	admin/mirror) add unit/admin/admin_mirror_decide scenario/admin_mirror ;;
 	consensus) add '@(unit/consensus|paper|scenario)/consensus_*' ;;
 	@(fs|txn|wal)?(/*)) add "scenario/${folder%%/*}_*" "unit/${folder%%/*}/*" ;;
-	kv) add 'unit/kv/*' 'unit/kv/@(client|node|replica)/*' ;;
+	kv) add 'unit/kv/*' 'unit/kv/@(client|catalog|node|replica)/*' ;;
 	kv/access) add scenario/kv_node_{door,rotation} unit/kv/{roster/kv_access,node/kv_warrant} ;;
-	kv/engine) add 'unit/kv/engine/!(*_nth|*_scans|*_full)' ;; # these three take as long as the rest
+	kv/engine*) add 'unit/kv/engine/!(*_nth|*_scans|*_full)' ;; # these three take as long as the rest
 	kv/lease) add 'unit/kv/replica/kv_@(lessor*|claims|waiver)' ;;
 	kv/node/access) add scenario/kv_node_{door,rotation} 'unit/kv/node/*' ;;
 	kv/node/membership) add scenario/kv_node_{members,births,rescue} 'unit/kv/node/*' ;;

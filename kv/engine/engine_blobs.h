@@ -14,6 +14,8 @@
 
 #include "base/slice.h"
 
+#define ROCKS_BLOB_MIN 4096u /* bytes; smaller values stay in tables */
+
 struct blob_file {
 	uint64_t number; /* ascending with age: the oldest has the lowest */
 	uint64_t bytes, garbage;

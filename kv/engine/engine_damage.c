@@ -2,9 +2,9 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/engine/engine_blobs.h"
 #include "kv/engine/engine_internal.h"
 #include "kv/engine/engine_mend.h"
-#include "kv/engine/engine_rocks_calls.h"
 
 bool engine__has_large(unsigned table)
 {

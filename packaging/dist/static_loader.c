@@ -27,7 +27,7 @@ int static_skip_gnutls(void);
 extern char program_begin[] __asm__("__ehdr_start");
 extern char program_end[] __asm__("_end");
 
-/* ---- the calls below the hooks of kv/engine/engine_rocks_calls.c ---- */
+/* ---- the calls below the hooks of kv/engine/rocks/engine_rocks_calls.c ---- */
 
 /* glibc exports these under a second name. They stay cancellation points. */
 ssize_t glibc_write(int fd, const void *p, size_t len) __asm__("__write");

@@ -2,7 +2,7 @@
 #ifndef PAXFS_TESTS_LIB_KEEPER_CASE_H
 #define PAXFS_TESTS_LIB_KEEPER_CASE_H
 
-#include "kv/client/snap_internal.h"
+#include "kv/catalog/snap_internal.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_client_fixture.h"
 #include "tests/lib/txn_store_mem.h"

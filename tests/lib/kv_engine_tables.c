@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "kv/engine/engine_rocks.h"
+#include "kv/engine/rocks/engine_rocks.h"
 
 #define OPTIONS                                                                                    \
 	"disable_auto_compactions=true;level_compaction_dynamic_level_bytes=false;"                \

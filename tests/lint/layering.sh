@@ -24,7 +24,9 @@ declare -A may=(
 	[kv/roster]='^base/|^kv/(roster/|access/)?[^/]*$|^kv/roster/plan/plan\.h$'
 	[kv/roster/plan]='^base/|^kv/(roster/(plan/)?|access/)?[^/]*$'
 	[kv/client]='^(base|net|txn)/|^kv/(client/|access/)?[^/]*$'
-	[kv/engine]='^cell/cell\.h$|^(base|kv/engine)/'
+	[kv/catalog]='^(base|net|txn)/|^kv/(catalog/|client/|access/)?[^/]*$'
+	[kv/engine]='^cell/cell\.h$|^base/|^kv/engine/[^/]*$'
+	[kv/engine/rocks]='^cell/cell\.h$|^(base|kv/engine)/'
 	[kv/lease]='^(base|txn)/|^kv/(lease/)?[^/]*$'
 	[kv/chain]='^base/|^kv/(chain/|(push_)?wire\.h$)'
 	[kv/space]='^base/|^kv/(space/|account\.h$)'
@@ -70,7 +72,7 @@ declare -A excepted=(
 only_in=(
 	'^uv(\.h|/) ^(net|tests)/'
 	'^openssl/ ^(net|tests)/'
-	'^rocksdb/ ^(kv/engine/engine_rocks|tests/)'
+	'^rocksdb/ ^(kv/engine/rocks/engine_rocks|tests/)'
 	'^archive(_entry)?\.h ^tools/backup/archive_library\.h'
 	'^fuse ^(mount|tests)/'
 	'^msgpack ^(base/codec\.c|tests/)'
@@ -95,6 +97,7 @@ check_own() {
 	while [[ -z ${may[$folder]:-} && $folder == */* ]]; do folder=${folder%/*}; done
 	if [[ $header == *_internal.h && ${header%/*} != "${file%/*}" && $file != tests/* ]]; then
 		[[ $file == kv/node/* && $header == kv/node/* ]] ||
+			[[ "$file $header" == @(kv/catalog/*' 'kv/client|kv/engine/rocks/*' 'kv/engine)/* ]] ||
 			[[ ${file%%/*} == @(fs|mount) && ${file%%/*} == "${header%%/*}" ]] ||
 			problem "$where: \"$header\" is internal to its folder"
 	fi

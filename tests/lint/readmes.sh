@@ -6,7 +6,7 @@ cd "${1:-$here/../..}"
 # shellcheck source=tests/lint/common.sh
 . "$here/common.sh"
 
-for folder in . "${CODE_FOLDERS[@]}" txn/* kv/* kv/roster/* kv/node/* fs/* mount/* tools/* observe/* csi/* tests/sim/*; do
+for folder in . "${CODE_FOLDERS[@]}" txn/* kv/* kv/engine/* kv/roster/* kv/node/* fs/* mount/* tools/* observe/* csi/* tests/sim/*; do
 	[ -d "$folder" ] || continue
 	[ -n "$(find "$folder" -maxdepth 2 -type f 2>/dev/null | head -1)" ] || continue
 	[ -s "$folder/README.md" ] || problem "$folder/README.md is missing"

@@ -133,7 +133,7 @@ sees layering.sh '<uv.h> does not belong here' kv/k.c '#include <uv.h>\n'
 sees layering.sh '<rocksdb/c.h> does not belong here' kv/k.c '#include <rocksdb/c.h>\n'
 sees layering.sh '<fuse_lowlevel.h> does not belong here' fs/f.c '#include <fuse_lowlevel.h>\n'
 sees layering.sh '<pthread.h> does not belong here' consensus/c.c '#include <pthread.h>\n'
-accepts layering.sh kv/engine/engine_rocks.c '#include <rocksdb/c.h>\n#include "base/a.h"\n'
+accepts layering.sh kv/engine/rocks/engine_rocks.c '#include <rocksdb/c.h>\n#include "base/a.h"\n'
 sees sizes.sh 'long_one: 71 lines, at most 70' base/b.c \
 	"static int long_one(int a,\n\t\tint b)\n{\n$many_lines}\n"
 accepts sizes.sh base/b.c "static int long_one(int a)\n{\n${many_lines#*n}}\n"

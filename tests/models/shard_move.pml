@@ -1,4 +1,4 @@
-/* A range that moves between two groups, there and back (txn/machine/tsm_move.c, kv/client/shard_mover.c).
+/* A range that moves between two groups, there and back (txn/machine/tsm_move.c, kv/catalog/shard_mover.c).
  *
  * The range has one key, a counter. A step is one command in the log of one group. Movers keep nothing,
  * so they are no processes here: once any of them could have sent a command, that command may execute

@@ -6,7 +6,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/fiber_cond.h"
-#include "kv/client/snap_internal.h"
+#include "kv/catalog/snap_internal.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
 #include "tests/lib/sample.h"

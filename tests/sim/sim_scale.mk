@@ -3,7 +3,7 @@ SCALE_SRC := $(wildcard tests/sim/scale/*.c tests/sim/world/*.c) tests/lib/cell_
 SCALE_WRAP := $(filter pthread_%,$(SIM_WRAP)) malloc_trim clock_gettime mkdir getpid fopen nanosleep \
 	tsm_begin_entry tsm_apply tsm_read kv_apply_run
 
-$(BUILD)/paxfs-scale: $(SCALE_SRC:%.c=$(BUILD)/%.o) $(call libs_of,kv_node) $(BUILD)/libkv_client.a
+$(BUILD)/paxfs-scale: $(SCALE_SRC:%.c=$(BUILD)/%.o) $(call libs_of,kv_node)
 	$(call LINK,$(foreach w,$(SCALE_WRAP),-Xlinker --wrap=$(w)))
 
 .PHONY: sim-scale

@@ -1,7 +1,7 @@
 /* The admins, and the blows at their snapshots. Each admin has a few names of his own. */
 #include <inttypes.h>
 
-#include "kv/client/snap_internal.h"
+#include "kv/catalog/snap_internal.h"
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
 #include "tests/sim/faults/sim_traps.h"

@@ -45,7 +45,7 @@ test_the_program_is_static_and_hardened() {
 test_the_engine_keeps_its_hooks() {
 	local name
 	nm "$BUILD/dist/paxfs" >"$T/symbols"
-	for name in $(nm "$BUILD/kv/engine/engine_rocks_calls.o" | awk '$2 == "W" { print $3 }'); do
+	for name in $(nm "$BUILD/kv/engine/rocks/engine_rocks_calls.o" | awk '$2 == "W" { print $3 }'); do
 		awk -v name="$name" '$3 == name { print $1 }' "$T/symbols"
 	done | addr2line -e "$BUILD/dist/paxfs" >"$T/places"
 	[ "$(wc -l <"$T/places")" -ge 9 ]

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/logger.h"
-#include "kv/engine/engine_rocks.h"
+#include "kv/engine/rocks/engine_rocks.h"
 #include "observe/recording/journal.h"
 #include "tests/lib/check.h"
 #include "tools/output/veil.h"

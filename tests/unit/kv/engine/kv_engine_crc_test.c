@@ -2,7 +2,7 @@
 #include <dlfcn.h>
 #include <rocksdb/c.h>
 
-#include "kv/engine/engine_rocks.h"
+#include "kv/engine/rocks/engine_rocks.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_fixture.h"
 

@@ -10,7 +10,7 @@
 
 #include "base/env.h"
 #include "base/err.h"
-#include "kv/engine/engine_rocks.h"
+#include "kv/engine/rocks/engine_rocks.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_fixture.h"
 

@@ -15,7 +15,7 @@
 #include "base/bytes.h"
 #include "base/env.h"
 #include "base/err.h"
-#include "kv/engine/engine_rocks.h"
+#include "kv/engine/rocks/engine_rocks.h"
 #include "tests/lib/check.h"
 #include "tests/lib/engine_mem.h"
 #include "tests/lib/kv_engine_fixture.h"

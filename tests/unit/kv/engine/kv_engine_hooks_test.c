@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "base/err.h"
-#include "kv/engine/engine_rocks_calls.h"
+#include "kv/engine/rocks/engine_rocks_calls.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_fixture.h"
 

@@ -3,7 +3,7 @@
 
 #include "base/err.h"
 #include "kv/engine/engine_mend.h"
-#include "kv/engine/engine_rocks.h"
+#include "kv/engine/rocks/engine_rocks.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_cells.h"
 

@@ -11,8 +11,8 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/metric.h"
-#include "kv/engine/engine_rocks.h"
-#include "kv/engine/engine_rocks_seal.h"
+#include "kv/engine/rocks/engine_rocks.h"
+#include "kv/engine/rocks/engine_rocks_seal.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_fixture.h"
 

@@ -6,8 +6,8 @@
 #include <sys/statvfs.h>
 
 #include "base/env.h"
-#include "kv/engine/engine_rocks.h"
-#include "kv/engine/engine_rocks_tombstones.h"
+#include "kv/engine/rocks/engine_rocks.h"
+#include "kv/engine/rocks/engine_rocks_tombstones.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_fixture.h"
 

@@ -7,7 +7,7 @@
 
 #include "base/err.h"
 #include "base/metric.h"
-#include "kv/engine/engine_rocks.h"
+#include "kv/engine/rocks/engine_rocks.h"
 #include "kv/lease_wire.h"
 #include "kv/replica/apply_warm.h"
 #include "tests/lib/check.h"

@@ -198,13 +198,13 @@ static void answer(struct paxos *p, const struct paxos_message *m, enum paxos_ve
 	struct paxos_message *a = send_compare(p, m->from);
 
 	a->first = m->commit;
-	a->echo_ns = m->reign.id;
-	a->round = v;
+	a->judged_id = m->reign.id;
+	a->verdict = v;
 	if (v == PAXOS_UNKNOWN) { /* the asker may still know the last reign before the gap */
 		struct paxos_reign gap = reign_at(&p->history.list, m->commit);
 
-		a->page = gap.slot;
-		a->span_ns = gap.parent;
+		a->gap_slot = gap.slot;
+		a->gap_parent = gap.parent;
 	}
 }
 
@@ -212,10 +212,10 @@ static bool differs_before_gap(const struct paxos *p, const struct paxos_message
 {
 	uint64_t id;
 
-	if (m->span_ns == 0 || m->page == 0 || m->page > p->commit)
+	if (m->gap_parent == 0 || m->gap_slot == 0 || m->gap_slot > p->commit)
 		return false;
-	id = reign_at(&p->history.list, m->page - 1).id;
-	return id != GAP && id != m->span_ns;
+	id = reign_at(&p->history.list, m->gap_slot - 1).id;
+	return id != GAP && id != m->gap_parent;
 }
 
 /* A replica that lags beyond the sender's list must catch up, unless it is known to differ. */
@@ -225,9 +225,9 @@ static enum paxos_verdict believe(struct paxos *p, const struct paxos_message *m
 
 	CHECK(m->type == PAXOS_COMPARE && !m->more);
 	CHECK(m->reign.slot > p->commit);
-	if (m->first != p->commit || m->echo_ns != h->last.id)
+	if (m->first != p->commit || m->judged_id != h->last.id)
 		return PAXOS_ASKED;
-	if (m->round != PAXOS_LAGS && (m->round != PAXOS_UNKNOWN || h->side != PAXOS_ORDINARY))
+	if (m->verdict != PAXOS_LAGS && (m->verdict != PAXOS_UNKNOWN || h->side != PAXOS_ORDINARY))
 		return PAXOS_DIFFERS;
 	if (differs_before_gap(p, m))
 		return PAXOS_DIFFERS;

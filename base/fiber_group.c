@@ -17,6 +17,8 @@ static void member_main(void *arg)
 	fiber_cond_broadcast(&g->ended);
 	if (g->count == 0)
 		fiber_cond_broadcast(&g->emptied);
+	if (g->count == 0 && g->on_empty)
+		g->on_empty(g);
 }
 
 int fiber_group_start(struct fiber_group *g, struct fiber_sched *s, fiber_fn *fn, void *arg)

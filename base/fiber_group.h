@@ -27,6 +27,7 @@ struct fiber_group { /* the owner may read all fields, and use both conditions *
 	uint32_t count;
 	struct fiber_cond ended;   /* broadcast when a member has ended */
 	struct fiber_cond emptied; /* broadcast when the last member has ended */
+	void (*on_empty)(struct fiber_group *g); /* for an owner that is no fiber; may be NULL */
 	bool forwarding; /* a joiner is interrupted: members take the mark as they begin */
 };
 

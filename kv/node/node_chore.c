@@ -44,7 +44,6 @@ static void chore_main(void *arg)
 		kv_transport_net_free(k->net);
 	}
 	*k = (struct node_chore){0};
-	kv__stop_check(n);
 }
 
 void kv__chore_start(struct kv_node *n, struct node_chore *k,
@@ -53,37 +52,5 @@ void kv__chore_start(struct kv_node *n, struct node_chore *k,
 	if (k->running || n->stopping)
 		return;
 	*k = (struct node_chore){.node = n, .fn = fn, .transport.call = call};
-	k->running = fiber_start(loop_fibers(n->loop), chore_main, k) == 0;
-}
-
-void kv__chores_cancel(struct kv_node *n)
-{
-	for (uint32_t i = 0; i < n->group_count; i++)
-		if (n->list[i]->mover.chore.fiber)
-			fiber_interrupt(n->list[i]->mover.chore.fiber);
-	for (uint32_t i = 0; i < n->peers.count; i++)
-		if (n->peers.list[i]->clones.fiber)
-			fiber_interrupt(n->peers.list[i]->clones.fiber);
-	if (n->sessions.burier.fiber)
-		fiber_interrupt(n->sessions.burier.fiber);
-	if (n->sessions.inquirer.fiber)
-		fiber_interrupt(n->sessions.inquirer.fiber);
-	if (n->sessions.keeper.fiber)
-		fiber_interrupt(n->sessions.keeper.fiber);
-	if (n->quotas.chore.fiber)
-		fiber_interrupt(n->quotas.chore.fiber);
-	if (n->sessions.closer.fiber)
-		fiber_interrupt(n->sessions.closer.fiber);
-}
-
-bool kv__chores_run(const struct kv_node *n)
-{
-	for (uint32_t i = 0; i < n->group_count; i++)
-		if (n->list[i]->mover.chore.running)
-			return true;
-	for (uint32_t i = 0; i < n->peers.count; i++)
-		if (n->peers.list[i]->clones.checking)
-			return true;
-	return n->sessions.burier.running || n->sessions.inquirer.running ||
-	       n->sessions.keeper.running || n->sessions.closer.running || n->quotas.chore.running;
+	k->running = kv__fiber_start(n, chore_main, k);
 }

@@ -155,6 +155,7 @@ struct kv_node {
 	/* node_stop.c */
 	bool online; /* the start has succeeded */
 	bool stopping, closed;
+	struct fiber_group fibers; /* all of this node: a stop interrupts them, and waits for their end */
 	struct env_timer stop_timer;
 	uint64_t stop_deadline_ns;
 	void (*stop_done)(void *ctx);
@@ -212,6 +213,7 @@ void kv__mover_metrics(struct kv_node *n, struct metrics *m);
 size_t kv__mover_slows(const struct node_group *g); /* for kv_replica_slow */
 
 /* ---- node_stop.c ---- */
+bool kv__fiber_start(struct kv_node *n, fiber_fn *fn, void *arg); /* false: no memory */
 void kv__stop_check(struct kv_node *n); /* something that a stop waits for has changed */
 
 #endif

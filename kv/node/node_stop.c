@@ -47,9 +47,8 @@ static void write_peers(struct kv_node *n)
 /* Threads first: then nothing else touches replicas, engine and log. */
 static void close_all(struct kv_node *n)
 {
-	CHECK(!n->closed && n->transfer.fetch_count == 0 && !n->membership.joining &&
-	      !kv__chores_run(n) && n->repair.rounds == 0);
-	kv__mend_cancel_all(n);
+	CHECK(!n->closed && n->fibers.count == 0);
+	kv__mend_drop_votes(n);
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->list[i]->replica) /* else the start failed halfway */
 			kv_replica_fail_calls(n->list[i]->replica, ERR_NOT_LEADER);
@@ -115,8 +114,7 @@ static void on_timer(struct env_timer *t)
 	struct kv_node *n = container_of(t, struct kv_node, stop_timer);
 	bool late = env_mono_ns(n->env) >= n->stop_deadline_ns;
 
-	if (n->transfer.fetch_count > 0 || n->membership.joining || n->membership.searching ||
-	    kv__chores_run(n) || n->repair.rounds > 0)
+	if (n->fibers.count > 0)
 		return; /* their end looks again */
 	if (late || !leads_any(n))
 		finish(n);
@@ -131,6 +129,16 @@ void kv__stop_check(struct kv_node *n)
 		env_timer_set(n->env, &n->stop_timer, env_mono_ns(n->env));
 }
 
+bool kv__fiber_start(struct kv_node *n, fiber_fn *fn, void *arg)
+{
+	return fiber_group_start(&n->fibers, loop_fibers(n->loop), fn, arg) == 0;
+}
+
+static void on_last_fiber(struct fiber_group *g)
+{
+	kv__stop_check(container_of(g, struct kv_node, fibers));
+}
+
 void kv_node_stop(struct kv_node *n, uint64_t hand_over_ns, void (*done)(void *ctx), void *ctx)
 {
 	struct kv_time t = kv__now(n);
@@ -143,9 +151,9 @@ void kv_node_stop(struct kv_node *n, uint64_t hand_over_ns, void (*done)(void *c
 	n->stop_timer.fire = on_timer;
 	engine_stop_waiting(n->engine);
 	kv__fetch_cancel_all(n);
-	kv__mend_cancel_all(n);
-	kv__join_cancel(n);
-	kv__chores_cancel(n);
+	kv__mend_drop_votes(n);
+	n->fibers.on_empty = on_last_fiber;
+	fiber_group_interrupt(&n->fibers);
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		struct node_group *g = n->list[i];
 

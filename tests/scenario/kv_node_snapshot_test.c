@@ -300,7 +300,11 @@ static bool has_fetched(struct kvf *k, void *ctx)
 
 static void give_way_story(struct kvf *k)
 {
-	CHECK_U64_EQ(here->transfer.fetch_count, KV_SNAPSHOT_FETCHES_MAX);
+	uint32_t fetches = 0;
+
+	for (uint32_t i = 0; i < here->group_count; i++)
+		fetches += here->list[i]->transfer.fetch != NULL;
+	CHECK_U64_EQ(fetches, KV_SNAPSHOT_FETCHES_MAX);
 	CHECK_TRUE(kvf_wait(k, fetches_or_has_fetched, NULL) && kvf_wait(k, has_fetched, NULL));
 }
 

@@ -65,8 +65,6 @@ struct node_sessions {
 /* Unless it runs already. Once the node stops, its calls and sleeps end with ERR_INTERRUPTED. */
 void kv__chore_start(struct kv_node *n, struct node_chore *k,
 		     void (*fn)(struct kv_node *n, struct kv_client *c));
-void kv__chores_cancel(struct kv_node *n);
-bool kv__chores_run(const struct kv_node *n);
 
 /* ---- node_open.c ---- */
 void kv__open_client(struct kv_node *n, const struct kv_caller *c);

@@ -112,16 +112,13 @@ static void check_while_due(void *peer)
 	struct node_peer *p = peer;
 	struct kv_node *n = p->node;
 
-	CHECK(p->clones.checking && !p->clones.fiber);
-	p->clones.fiber = fiber_self();
+	CHECK(p->clones.checking);
 	while (!n->stopping && p->net && p->clones.next.address[0]) {
 		check(p);
 		if (!n->stopping)
 			(void)fiber_sleep(PAUSE_NS);
 	}
-	p->clones.fiber = NULL;
 	p->clones.checking = false;
-	kv__stop_check(n);
 }
 
 /* ---- applicants ---- */
@@ -158,7 +155,7 @@ bool kv__clones_admit(struct node_peer *p, const struct net_conn *c, const char 
 	k->next.boot = boot;
 	snprintf(k->next.address, sizeof(k->next.address), "%s", address);
 	if (!k->checking && !n->stopping)
-		k->checking = fiber_start(loop_fibers(n->loop), check_while_due, p) == 0;
+		k->checking = kv__fiber_start(n, check_while_due, p);
 	return admitted;
 }
 

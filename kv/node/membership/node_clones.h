@@ -18,9 +18,8 @@ struct clone_applicant { /* a process that says it is the peer */
 struct peer_clones {
 	struct clone_applicant next; /* for the next check; an empty address: none is due */
 	bool checking;
-	struct fiber *fiber; /* NULL before it runs */
-	uint64_t suspect;    /* a boot that a check has found not to be the peer's; or 0 */
-	uint64_t seen_ns;    /* when the suspect last called, which proves that both run; or 0 */
+	uint64_t suspect; /* a boot that a check has found not to be the peer's; or 0 */
+	uint64_t seen_ns; /* when the suspect last called, which proves that both run; or 0 */
 	char seen_at[ADDRESS_SIZE_MAX];
 };
 

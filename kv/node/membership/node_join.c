@@ -452,7 +452,6 @@ static void join_main(void *arg)
 	struct join j = {.transport.call = call, .node = n};
 	uint64_t backoff = BACKOFF_NS_MIN;
 
-	n->membership.join_fiber = fiber_self();
 	while (has_work(n)) {
 		char *list = join_list(n);
 
@@ -466,9 +465,7 @@ static void join_main(void *arg)
 		backoff = backoff * 2 < BACKOFF_NS_MAX ? backoff * 2 : BACKOFF_NS_MAX;
 	}
 	net_peer_free(j.peer);
-	n->membership.join_fiber = NULL;
 	n->membership.joining = false;
-	kv__stop_check(n);
 }
 
 /* ---- the search: a registration may wait long at silent addresses, so it has its own fiber ---- */
@@ -502,7 +499,6 @@ static void search_main(void *arg)
 	struct kv_node *n = arg;
 	struct join j = {.transport.call = call, .node = n};
 
-	n->membership.search_fiber = fiber_self();
 	while (misses_peer(n)) {
 		char address[ADDRESS_SIZE_MAX], *list = join_list(n);
 
@@ -514,9 +510,7 @@ static void search_main(void *arg)
 			break;
 	}
 	net_peer_free(j.peer);
-	n->membership.search_fiber = NULL;
 	n->membership.searching = false;
-	kv__stop_check(n);
 }
 
 void kv__join_start(struct kv_node *n)
@@ -529,15 +523,7 @@ void kv__join_start(struct kv_node *n)
 			  "and start it with --join", n->cfg.id, n->dir.path);
 	}
 	if (!n->membership.joining && has_work(n))
-		n->membership.joining = fiber_start(loop_fibers(n->loop), join_main, n) == 0;
+		n->membership.joining = kv__fiber_start(n, join_main, n);
 	if (!n->membership.searching && misses_peer(n))
-		n->membership.searching = fiber_start(loop_fibers(n->loop), search_main, n) == 0;
-}
-
-void kv__join_cancel(struct kv_node *n)
-{
-	if (n->membership.join_fiber)
-		fiber_interrupt(n->membership.join_fiber);
-	if (n->membership.search_fiber)
-		fiber_interrupt(n->membership.search_fiber);
+		n->membership.searching = kv__fiber_start(n, search_main, n);
 }

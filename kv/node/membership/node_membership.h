@@ -32,7 +32,6 @@ struct node_membership {
 
 	/* node_join.c */
 	bool joining, searching, has_met, told_gone;
-	struct fiber *join_fiber, *search_fiber;
 };
 
 struct group_membership {
@@ -93,6 +92,5 @@ void kv__steer(struct kv_node *n, const struct kv_caller *c, struct slice body);
 
 /* ---- node_join.c ---- */
 void kv__join_start(struct kv_node *n);
-void kv__join_cancel(struct kv_node *n);
 
 #endif

@@ -17,7 +17,6 @@
 
 struct mend_round {
 	struct node_group *group;
-	struct fiber *fiber;
 	struct apply_mend mend;
 	uint32_t peer_count, peers[2 * GROUP_REPLICAS_MAX]; /* 0: it is asked no more */
 	bool has_hope;					    /* a later round may do better */
@@ -219,7 +218,6 @@ static void round_main(void *arg)
 	struct mend_round *r = arg;
 	struct node_group *g = r->group;
 
-	r->fiber = fiber_self();
 	mend_keys(r);
 	g->repair.mend.mended += r->mend.mended;
 	if (flush(g) && is_clean(g) && kv_replica_is_stuck(g->replica))
@@ -232,7 +230,6 @@ static void round_main(void *arg)
 	mem_free(r);
 	kv__touch(g);
 	kv__repair_soon(g->node);
-	kv__stop_check(g->node);
 }
 
 /* ---- from outside ---- */
@@ -260,7 +257,7 @@ static void begin_round(struct node_group *g)
 
 	r->group = g;
 	(void)list_peers(g, r);
-	if (fiber_start(loop_fibers(g->node->loop), round_main, r) != 0) {
+	if (!kv__fiber_start(g->node, round_main, r)) {
 		mem_free(r);
 		return;
 	}
@@ -317,14 +314,12 @@ uint64_t kv__mend_rest(const struct node_group *g)
 	return u64_max(d.open, 1) * BLOCK_SIZE;
 }
 
-void kv__mend_cancel_all(struct kv_node *n)
+void kv__mend_drop_votes(struct kv_node *n)
 {
 	for (uint32_t i = 0; i < n->group_count; i++) {
 		struct group_mend *x = &n->list[i]->repair.mend;
 
 		mem_free(x->vote);
 		x->vote = NULL;
-		if (x->round && x->round->fiber)
-			fiber_interrupt(x->round->fiber);
 	}
 }

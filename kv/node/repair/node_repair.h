@@ -78,7 +78,7 @@ void kv__mend_forget(struct node_group *g);  /* the state is replaced, or all of
 /* True: the check has met a bad key, and a copy of @v is sent after the mend. */
 bool kv__mend_takes_vote(struct node_group *g, const struct kv_scrub_vote *v);
 uint64_t kv__mend_rest(const struct node_group *g); /* bytes, roughly; 0: mends cannot repair it */
-void kv__mend_cancel_all(struct kv_node *n);
+void kv__mend_drop_votes(struct kv_node *n);
 
 /* ---- mend_call.c ---- */
 int kv__mend_ask(struct node_group *g, uint32_t from, struct apply_mend *m); /* on a fiber */

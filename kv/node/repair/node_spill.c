@@ -81,7 +81,6 @@ static void unspill_main(void *arg)
 			unspill_group(n->list[i]);
 	n->repair.unspills = false;
 	n->repair.rounds--;
-	kv__stop_check(n);
 }
 
 void kv__spill_tend(struct kv_node *n)
@@ -92,6 +91,6 @@ void kv__spill_tend(struct kv_node *n)
 		is_due = !n->repair.unspilled[i] && may_unspill(n->list[i]);
 	if (!is_due || n->repair.unspills)
 		return;
-	n->repair.unspills = fiber_start(loop_fibers(n->loop), unspill_main, n) == 0;
+	n->repair.unspills = kv__fiber_start(n, unspill_main, n);
 	n->repair.rounds += n->repair.unspills;
 }

@@ -23,7 +23,7 @@ struct snapshot_fetch;
 
 struct node_transfer {
 	TAILQ_HEAD(, snapshot_source) sources;
-	uint32_t source_count, fetch_count;
+	uint32_t source_count;
 	uint64_t last_id;
 	uint64_t move_ns; /* the move rate allows the next chunk then */
 	struct {

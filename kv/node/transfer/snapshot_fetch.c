@@ -169,10 +169,8 @@ static void fetch_main(void *arg)
 		g->transfer.fetch_after_ns = env_mono_ns(n->env) + rest_after(g, err);
 	g->transfer.silent = err && f->canceled == FETCH_GAVE_WAY ? f->from : 0;
 	g->transfer.fetch = NULL;
-	n->transfer.fetch_count--;
 	mem_free(f);
 	kv__touch(g);
-	kv__stop_check(n);
 }
 
 static void cancel(struct snapshot_fetch *f, enum fetch_cancel why)
@@ -253,12 +251,11 @@ static void start(struct node_group *g, uint32_t from, enum fetch_goal goal)
 	f->from = from;
 	f->goal = goal;
 	f->heard_ns = env_mono_ns(n->env);
-	if (fiber_start(loop_fibers(n->loop), fetch_main, f) != 0) {
+	if (!kv__fiber_start(n, fetch_main, f)) {
 		mem_free(f);
 		return;
 	}
 	g->transfer.fetch = f;
-	n->transfer.fetch_count++;
 	if (goal != FETCH_CATCH_UP)
 		return;
 	g->membership.has_rubbish = !n->groups[g->id];

@@ -83,9 +83,11 @@ simulate() {
 		--generation 1 "${@:2}"
 }
 
+# A seed that runs out of time has no verdict: a judge may merely be slow.
 failing_seed() { # failing_seed NAME OPTION...
 	simulate build/paxfs-sim "${@:2}" >"$work/$1.out" 2>&1 || true
-	sed -n '/^seed [0-9]*: FAILED/ { s/^seed //; s/:.*//p; q }' "$work/$1.out"
+	awk -F '[ :]' '/^seed [0-9]*: HANGS/ { late[$2] }
+		/^seed [0-9]*: FAILED/ && !($2 in late) { print $2; exit }' "$work/$1.out"
 }
 
 is_sound() { # is_sound NAME COMMAND...
@@ -103,13 +105,16 @@ search() {
 	seed=$(field "$2" seed)
 	[ -z "$seed" ] || seed=$(failing_seed "$1" "${options[@]}" --seed "$seed")
 	[ -n "$seed" ] || seed=$(failing_seed "$1" --seeds "$seeds" "${options[@]}")
-	[ -n "$seed" ] || return 0
+	if [ -z "$seed" ]; then
+		! grep -q ': HANGS' "$work/$1.out" || verdict="a seed runs out of time: name another in the patch,"
+		return 0
+	fi
 	if ! is_sound "$1" simulate sound-sim "${options[@]}" --seed "$seed"; then
 		verdict="seed $seed fails without it,"
 		return
 	fi
 	by=$(sed -n "s/^VIOLATION seed $seed at [0-9.]* s, //p" "$work/$1.out")
-	by="seed $seed: ${by:-dies or hangs}"
+	by="seed $seed: ${by:-dies}"
 	[ -z "${NOTE:-}" ] ||
 		sed -i -E -e '/^seed: /d' -e "0,/^(diff .*|--- .*|)\$/s//seed: $seed\n&/" "$2"
 }
@@ -126,6 +131,18 @@ named_test() {
 
 build_and_test() {
 	build "$1" && named_test "$@"
+}
+
+try_test() { # try_test NAME TARGET [[FILE] CASE...]: sets `by` if the test gives the verdict that it has failed
+	local status=0
+
+	named_test "${@:2}" >"$work/$1.out" 2>&1 || status=$?
+	if [ "$status" -eq 137 ] || grep -q 'ended without a verdict' "$work/$1.out"; then
+		verdict="its test ends without a verdict: see $work/$1.out,"
+	elif [ "$status" -ne 0 ]; then
+		by=${*:3}
+		by=${by:-${2##*/}}
+	fi
 }
 
 # The bug's name is the patch's, its description the patch's first line. The next may be "options: " and
@@ -150,8 +167,8 @@ run_one() {
 			verdict="does not build: $(grep -m1 error "$work/$name.log" || true),"
 		elif [ -z "$target" ]; then
 			search "$name" "$patch"
-		elif ! named_test "$target" "${test[@]}" >"$work/$name.out" 2>&1; then
-			by=${test[*]:-${target##*/}}
+		else
+			try_test "$name" "$target" "${test[@]}"
 		fi
 		revert "$patch"
 	fi
@@ -175,6 +192,20 @@ apply_all() {
 	done
 	failed=$((failed + bad))
 	[ "$bad" -gt 0 ] || passed=$((passed + 1))
+}
+
+time_is_no_catch() {
+	local by='' verdict=''
+
+	printf '%s\n' 'no bug' 'options: --seconds 3000 --limit 1' >"$tree/slow"
+	seeds=1 search slow "$tree/slow"
+	if [[ -z $by && $verdict == 'a seed runs out of time'* ]]; then
+		passed=$((passed + 1))
+	else
+		echo "a seed that runs out of time must catch no mutant: $by$verdict"
+		failed=$((failed + 1))
+	fi
+	rm -f "$work"/slow.{out,log}
 }
 
 quick=
@@ -206,6 +237,7 @@ fi
 trap 'rm -rf "$tree"' EXIT
 copy_tree
 [ -z "$quick" ] || apply_all
+[ -z "$quick" ] || time_is_no_catch
 echo "| mutant | what is wrong | caught after | by |"
 echo "| --- | --- | --- | --- |"
 for name in "${names[@]}"; do

@@ -10,6 +10,7 @@
 /* Renewals of sessions alone cause a quiet flush only after so much log, or so long a time. */
 #define KV_FLUSH_RENEWED_BYTES (64ull * 1024)
 #define KV_FLUSH_RENEWED_NS    (600 * NS_PER_S)
+#define KV_FLUSH_DROPPED_NS    (60 * NS_PER_S) /* the longest wait of a dropped cell */
 
 struct kv_caller;
 struct kv_job;
@@ -19,6 +20,7 @@ struct node_flush {
 	struct env_timer timer;
 	bool running, again;
 	uint64_t begun, done;	/* numbers of the last that began, and that succeeded */
+	uint64_t begun_ns;	/* of the last that began */
 	uint64_t not_before_ns; /* the disk was full */
 	bool trim_due;		/* memory may be given back when it is quiet */
 	uint64_t last_entry_ns;

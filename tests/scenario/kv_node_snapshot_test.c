@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "cell/cell_internal.h"
 #include "kv/engine/engine_internal.h"
 #include "kv/node/node_internal.h"
 #include "kv/node/transfer/snapshot_wire.h"
@@ -597,6 +598,32 @@ static void a_rest_hides_no_old_copy(void)
 	run_here(rest_story);
 }
 
+/* An entry has just been applied, and the last flush began @ago_ns before. */
+static bool flushes_drops(struct kvf *k, uint64_t dropped, uint64_t ago_ns)
+{
+	CHECK_TRUE(kvf_wait(k, flush_has_ended, NULL));
+	kv__flush_note_entry(here);
+	here->flush.appended_bytes = 0;
+	here->flush.begun_ns = env_mono_ns(here->env) - ago_ns;
+	here->cells.store->totals.unflushed += dropped;
+	here->flush.timer.fire(&here->flush.timer);
+	here->cells.store->totals.unflushed -= dropped;
+	return here->flush.running;
+}
+
+static void trickle_story(struct kvf *k)
+{
+	idle_story(k);
+	CHECK_FALSE(flushes_drops(k, 0, KV_FLUSH_DROPPED_NS));
+	CHECK_FALSE(flushes_drops(k, 1, KV_FLUSH_DROPPED_NS / 2));
+	CHECK_TRUE(flushes_drops(k, 1, KV_FLUSH_DROPPED_NS));
+}
+
+static void a_trickle_of_entries_keeps_no_dropped_cell(void)
+{
+	run_here(trickle_story);
+}
+
 /* As if another node had asked. It ignores the answer. */
 static void ask_here(uint64_t transfer, uint64_t chunk)
 {
@@ -723,6 +750,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_learner_reports_a_low_estimate),
 	CHECK_TEST_WITH(setup, teardown, a_high_estimate_fits_an_equal_disk),
 	CHECK_TEST_WITH(setup, teardown, a_rest_hides_no_old_copy),
+	CHECK_TEST_WITH(setup, teardown, a_trickle_of_entries_keeps_no_dropped_cell),
 	CHECK_TEST_WITH(setup, teardown, an_abandoned_transfer_frees_garbage),
 	CHECK_TEST_WITH(setup, teardown, writers_wait_for_a_follower_without_space),
 };

@@ -61,10 +61,9 @@ test_an_idle_mount_causes_no_flush() {
 	before=$(flushed_at)
 	touch "$MNT/file"
 	until_true 30 has_flushed_since "$before"
-	umount "$MNT" # the renewals of two mounts could leave no quiet time
 	soon rests
 	before=$(flushed_at)
-	another_mount rw # its session changes only meta
+	another_mount session_timeout=6 # its session changes only meta, and is renewed each second
 	until_true 30 has_flushed_since "$before"
 	clear_away
 }

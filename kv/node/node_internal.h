@@ -155,7 +155,7 @@ struct kv_node {
 	/* node_stop.c */
 	bool online; /* the start has succeeded */
 	bool stopping, closed;
-	struct fiber_group fibers; /* all of this node: a stop interrupts them, and waits for their end */
+	struct fiber_group fibers; /* all of this node: a stop interrupts them, and waits for them */
 	struct env_timer stop_timer;
 	uint64_t stop_deadline_ns;
 	void (*stop_done)(void *ctx);

@@ -54,7 +54,7 @@ LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_kv) $(LIBS_net) -lcrypto $(LIBS_base)
 # Libraries in dependency order, lowest first: folder a/b becomes liba_b.a. DEPS_ says what a library may
 # use, and unit tests link no more than that. The rooms of fs/ call each other, so they are one library.
 # Scripts read the next line through tests/folders.sh.
-FOLDERS := base net cell wal consensus txn kv kv/client kv/catalog kv/engine kv/engine/rocks kv/lease kv/replica kv/node fs admin serve observe mount
+FOLDERS := base net cell wal consensus txn kv kv/client kv/catalog kv/engine kv/engine/rocks kv/lease kv/replica kv/datadir kv/node fs admin serve observe mount
 ROOMS_fs := fs/*/*.c
 ROOMS_txn := txn/machine/*.c
 ROOMS_kv := kv/roster/*.c kv/roster/plan/*.c kv/access/*.c kv/space/*.c kv/repair/*.c kv/chain/*.c
@@ -75,7 +75,8 @@ DEPS_kv_engine := cell base
 DEPS_kv_engine_rocks := kv_engine $(DEPS_kv_engine)
 DEPS_kv_lease := kv txn net base
 DEPS_kv_replica := kv_lease kv kv_engine txn consensus wal cell net base
-DEPS_kv_node := kv_catalog kv_client kv_engine_rocks kv_replica $(DEPS_kv_replica)
+DEPS_kv_datadir := kv txn cell net base
+DEPS_kv_node := kv_catalog kv_client kv_datadir kv_engine_rocks kv_replica $(DEPS_kv_replica)
 DEPS_fs := kv_catalog $(DEPS_kv_catalog)
 DEPS_admin := fs $(DEPS_fs)
 DEPS_serve := fs kv_node $(DEPS_kv_node)

@@ -12,7 +12,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/mono_clock.h"
-#include "kv/node/block_dir.h"
+#include "kv/datadir/block_dir.h"
 #include "kv/node/status/node_vitals.h"
 
 #define STALL_NS   (KV_BLOCKS_STALL_S * NS_PER_S)

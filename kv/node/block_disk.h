@@ -4,7 +4,7 @@
 #define PAXFS_KV_NODE_BLOCK_DISK_H
 
 #include "cell/cell_device.h"
-#include "kv/node/datadir.h"
+#include "kv/datadir/datadir.h"
 #include "kv/node/node.h"
 
 struct block_disk;

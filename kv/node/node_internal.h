@@ -5,7 +5,7 @@
 
 #include <uthash.h>
 
-#include "kv/node/datadir.h"
+#include "kv/datadir/datadir.h"
 #include "kv/node/node.h"
 #include "kv/node/node_apply.h"
 #include "kv/node/node_cells.h"

@@ -1,4 +1,4 @@
-/* Small files that a program finds: of a data directory (`node`, `peers`: kv/node/datadir.h), of a local
+/* Small files that a program finds: of a data directory (`node`, `peers`: kv/datadir/), of a local
  * store (`local.json`, `endpoints`, pid files: tools/local/local_store.h). Byte 0 picks one, the rest is
  * its contents; bit 7: head and CRC of a data directory's file are made right. */
 #include <dirent.h>

@@ -5,7 +5,7 @@
 . "${BASH_SOURCE[0]%/*}/../folders.sh"
 
 # Files of kv/ that drive the outside world; the rest of kv/ is deterministic (kv/node/README.md).
-KV_DRIVERS='^kv/(engine/|node/([a-z]+/)?(block_(dir|disk)|datadir|node|snapshot_(source|fetch|kinds|cells)|patch_fetch))'
+KV_DRIVERS='^kv/(engine/|datadir/|node/([a-z]+/)?(block_disk|node|snapshot_(source|fetch|kinds|cells)|patch_fetch))'
 KV_PURE_NODES='^kv/node/node_wire'
 
 ANALYSED=${BASH_SOURCE[0]%/*}/analysed.list

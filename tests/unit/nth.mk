@@ -11,7 +11,7 @@ $(BUILD)/tests/unit/kv/replica/kv_replica_nth_test: LDFLAGS += $(patsubst %,-Wl$
 	$(addprefix replica_,message tick peer done turn installed durable exec read watch admin synced restore start))
 
 # These define the file calls themselves.
-NTH_FILE_TESTS := tests/unit/kv/node/kv_datadir_nth_test tests/unit/kv/engine/kv_engine_nth_test tests/unit/wal/wal_nth_test \
+NTH_FILE_TESTS := tests/unit/kv/datadir/kv_datadir_nth_test tests/unit/kv/engine/kv_engine_nth_test tests/unit/wal/wal_nth_test \
 	tests/scenario/kv_start_nth_test
 $(NTH_FILE_TESTS:%=$(BUILD)/%): $(BUILD)/tests/unit/nth_files.o
 

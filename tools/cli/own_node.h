@@ -3,7 +3,7 @@
 #ifndef PAXFS_TOOLS_CLI_OWN_NODE_H
 #define PAXFS_TOOLS_CLI_OWN_NODE_H
 
-#include "kv/node/datadir.h"
+#include "kv/datadir/datadir.h"
 #include "kv/roster/roster.h"
 #include "tools/cli/cli.h"
 

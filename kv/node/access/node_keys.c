@@ -3,7 +3,7 @@
 
 #include "base/err.h"
 #include "base/logger.h"
-#include "kv/node/datadir_identity.h"
+#include "kv/datadir/datadir_identity.h"
 #include "kv/node/node_internal.h"
 #include "net/address.h"
 

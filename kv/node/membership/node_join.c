@@ -20,7 +20,7 @@
 #include "base/failpoint.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "kv/node/datadir_identity.h"
+#include "kv/datadir/datadir_identity.h"
 #include "kv/node/node_internal.h"
 #include "kv/roster/access_call.h"
 #include "net/address.h"

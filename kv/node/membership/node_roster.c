@@ -4,8 +4,8 @@
 #include "base/err.h"
 #include "base/failpoint.h"
 #include "base/logger.h"
+#include "kv/datadir/datadir_identity.h"
 #include "kv/node/access/node_passes.h"
-#include "kv/node/datadir_identity.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_epoch.h"
 

@@ -2,7 +2,7 @@
 #include <unistd.h>
 
 #include "base/logger.h"
-#include "kv/node/block_dir.h"
+#include "kv/datadir/block_dir.h"
 #include "kv/node/node_internal.h"
 
 #define ASK_NS (5 * NS_PER_S)

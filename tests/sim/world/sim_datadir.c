@@ -1,6 +1,6 @@
 /* The data directory: small files, the lock, and which directories were made. What is in the file `node`
- * is the product's (kv/node/datadir_identity.c). */
-#include "kv/node/datadir.h"
+ * is the product's (kv/datadir/datadir_identity.c). */
+#include "kv/datadir/datadir.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -11,7 +11,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/node/datadir_identity.h"
+#include "kv/datadir/datadir_identity.h"
 #include "tests/sim/world/sim_disk_internal.h"
 
 int __real_mkdir(const char *path, mode_t mode);

@@ -11,7 +11,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "kv/node/datadir.h"
+#include "kv/datadir/datadir.h"
 #include "tests/lib/check.h"
 #include "tests/lib/sim_fake.h"
 #include "tests/lib/wal_fixture.h"

@@ -6,8 +6,8 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/datadir/datadir.h"
 #include "kv/engine/engine.h"
-#include "kv/node/datadir.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_fixture.h"
 #include "tests/lib/sim_fake.h"

@@ -12,7 +12,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/mono_clock.h"
-#include "kv/node/block_dir.h"
+#include "kv/datadir/block_dir.h"
 #include "tools/output/progress_line.h"
 
 #define PART  ".part"

@@ -10,7 +10,7 @@
 #include "admin/admin.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/node/block_dir.h"
+#include "kv/datadir/block_dir.h"
 #include "kv/node/node.h"
 #include "tools/ask/interrupt.h"
 #include "tools/cli/cli_admin.h"

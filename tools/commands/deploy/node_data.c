@@ -16,7 +16,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "kv/node/block_dir.h"
+#include "kv/datadir/block_dir.h"
 #include "tools/cli/caller.h"
 #include "tools/cli/node_service.h"
 #include "tools/cli/own_node.h"

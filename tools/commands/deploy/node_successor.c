@@ -14,7 +14,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
-#include "kv/node/datadir.h"
+#include "kv/datadir/datadir.h"
 #include "tools/cli/caller.h"
 #include "tools/cli/passes.h"
 #include "tools/cli/steering.h"

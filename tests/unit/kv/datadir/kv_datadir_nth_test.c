@@ -8,7 +8,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/node/datadir.h"
+#include "kv/datadir/datadir.h"
 #include "tests/lib/check.h"
 #include "tests/lib/fault_every.h"
 #include "tests/lib/forked.h"

@@ -1,5 +1,5 @@
-/* Each small file has a copy, and either restores the other (README.md, "Damaged files"). */
-#include "kv/node/datadir_copy.h"
+/* Each small file has a copy, and either restores the other (README.md, "Copies"). */
+#include "kv/datadir/datadir_copy.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -14,8 +14,8 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/metric.h"
+#include "kv/datadir/datadir_identity.h"
 #include "kv/features.h"
-#include "kv/node/datadir_identity.h"
 
 #define SEAL_SIZE sizeof("copied 01234567")
 

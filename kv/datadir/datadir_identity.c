@@ -1,4 +1,4 @@
-#include "kv/node/datadir_identity.h"
+#include "kv/datadir/datadir_identity.h"
 
 #include "base/codec.h"
 #include "base/err.h"

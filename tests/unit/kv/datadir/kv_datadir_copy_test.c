@@ -6,9 +6,9 @@
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "kv/datadir/datadir_copy.h"
+#include "kv/datadir/datadir_identity.h"
 #include "kv/features.h"
-#include "kv/node/datadir_copy.h"
-#include "kv/node/datadir_identity.h"
 #include "tests/lib/check.h"
 #include "tests/lib/scratch.h"
 

@@ -3,7 +3,7 @@
 #ifndef PAXFS_KV_DATADIR_IDENTITY_H
 #define PAXFS_KV_DATADIR_IDENTITY_H
 
-#include "kv/node/datadir.h"
+#include "kv/datadir/datadir.h"
 
 /* Fills @d from the file; ERR_IDENTITY if it is not that of @node (0: of any), ERR_CORRUPT. */
 int datadir__identity_read(struct datadir *d, uint32_t node, struct msg *m);

@@ -1,5 +1,5 @@
 /* kv/datadir: lock, identity, small files. */
-#include "kv/node/datadir.h"
+#include "kv/datadir/datadir.h"
 
 #include <fcntl.h>
 #include <stdio.h>

@@ -2,7 +2,7 @@
 #ifndef PAXFS_KV_DATADIR_COPY_H
 #define PAXFS_KV_DATADIR_COPY_H
 
-#include "kv/node/datadir.h"
+#include "kv/datadir/datadir.h"
 
 int datadir__write_one(const struct datadir *d, const char *name, struct slice payload,
 		       struct msg *m);

@@ -1,4 +1,4 @@
-#include "kv/node/datadir.h"
+#include "kv/datadir/datadir.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -14,8 +14,8 @@
 #include "base/err.h"
 #include "base/failpoint.h"
 #include "base/mem.h"
-#include "kv/node/datadir_copy.h"
-#include "kv/node/datadir_identity.h"
+#include "kv/datadir/datadir_copy.h"
+#include "kv/datadir/datadir_identity.h"
 
 #define MAGIC	  "paxfs\0\0\1"
 #define HEAD_SIZE 16u

@@ -1,8 +1,9 @@
-/* A node's directory on the disk of --blocks, and the link that leads to it (TWO_DISKS.md). */
-#ifndef PAXFS_KV_NODE_BLOCK_DIR_H
-#define PAXFS_KV_NODE_BLOCK_DIR_H
+/* A node's directory on the disk of --blocks, and the link that leads to it
+ * (kv/node/TWO_DISKS.md). */
+#ifndef PAXFS_KV_DATADIR_BLOCK_DIR_H
+#define PAXFS_KV_DATADIR_BLOCK_DIR_H
 
-#include "kv/node/datadir.h"
+#include "kv/datadir/datadir.h"
 
 #define BLOCK_DIR_LINK	   "blocks"
 #define BLOCK_DIR_OLD_LINK DATADIR_REPLACED "/" BLOCK_DIR_LINK

@@ -1,4 +1,4 @@
-#include "kv/node/block_dir.h"
+#include "kv/datadir/block_dir.h"
 
 #include <dirent.h>
 #include <errno.h>

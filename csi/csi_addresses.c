@@ -12,6 +12,7 @@
 
 #include "base/child.h"
 #include "base/crc32c.h"
+#include "base/file_replace.h"
 #include "base/logger.h"
 #include "csi/csi_command.h"
 
@@ -43,17 +44,10 @@ static void read_book(const char *path, struct book *b)
 
 static void write_book(const char *path, const struct book *b)
 {
-	char draft[PATH_MAX + 8];
-	int fd;
+	int error = file_replace(AT_FDCWD, path, slice_str(b->text), (struct file_replace_options){0});
 
-	snprintf(draft, sizeof(draft), "%s.XXXXXX", path);
-	fd = mkostemp(draft, O_CLOEXEC);
-	if (fd < 0 || dprintf(fd, "%s", b->text) < 0 || fsync(fd) != 0 || rename(draft, path) != 0) {
-		log_warn("cannot write %s: %s", path, strerror(errno));
-		(void)unlink(draft);
-	}
-	if (fd >= 0)
-		close(fd);
+	if (error)
+		log_warn("cannot write %s: %s", path, strerror(error));
 }
 
 /* Versions of different stores do not compare. */

@@ -13,6 +13,7 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/failpoint.h"
+#include "base/file_replace.h"
 #include "base/mem.h"
 #include "kv/datadir/datadir_copy.h"
 #include "kv/datadir/datadir_identity.h"
@@ -110,21 +111,6 @@ int datadir_read_secret(const struct datadir *d, const char *name, char *out, si
 	return err;
 }
 
-static int write_all(int fd, struct slice s)
-{
-	while (s.len) {
-		ssize_t n = write(fd, s.p, s.len);
-
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			return -1;
-		s.p += n;
-		s.len -= (size_t)n;
-	}
-	return 0;
-}
-
 /* How far the replacement of a small file has come. */
 static void failpoints_tmp(const char *name)
 {
@@ -142,38 +128,16 @@ static void failpoints_renamed(const char *name)
 	(void)name;
 }
 
-static int replace(const struct datadir *d, const char *name, const char *tmp, struct slice all)
-{
-	int fd = openat(d->fd, tmp, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-	int bad;
-
-	if (fd < 0)
-		return -1;
-	bad = write_all(fd, all) != 0 || fsync(fd) != 0;
-	if (bad) {
-		int keep = errno;
-
-		close(fd);
-		errno = keep;
-		return -1;
-	}
-	failpoints_tmp(name);
-	if (close(fd) != 0 || renameat(d->fd, tmp, d->fd, name) != 0)
-		return -1;
-	failpoints_renamed(name);
-	return fsync(d->fd);
-}
-
 int datadir_write_secret(const struct datadir *d, const char *name, struct slice bytes, struct msg *m)
 {
-	char *tmp = mem_must_printf("%s.tmp", name);
-	int err = 0;
+	struct file_replace_options o = {.draft_suffix = ".tmp", .before_rename = failpoints_tmp};
+	int error = file_replace(d->fd, name, bytes, o);
 
-	if (replace(d, name, tmp, bytes) != 0)
-		err = msg_set(m, err_from_errno(errno), "cannot write %s/%s: %s", d->path, name,
-			      strerror(errno));
-	mem_free(tmp);
-	return err;
+	if (error)
+		return msg_set(m, err_from_errno(error), "cannot write %s/%s: %s", d->path, name,
+			       strerror(error));
+	failpoints_renamed(name);
+	return 0;
 }
 
 int datadir__write_one(const struct datadir *d, const char *name, struct slice payload,

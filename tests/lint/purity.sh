@@ -52,7 +52,7 @@ done < <(c_files "${LIBRARY_FOLDERS[@]}")
 problems_from < <(impure_calls "${pure[@]}")
 problems_from < <(errno_uses "${pure[@]}")
 
-# In base/, system calls are made by the logger, for children and for /proc; err.c knows the numbers; fibers map stacks.
-mapfile -t files < <(c_files base | grep -vxE 'base/(child|err|logger|proc)\.c')
+# In base/, system calls are made by the logger, for children, files and /proc; err.c knows the numbers; fibers map stacks.
+mapfile -t files < <(c_files base | grep -vxE 'base/(child|err|file_replace|logger|proc)\.c')
 problems_from < <(errno_uses "${files[@]}")
 finish

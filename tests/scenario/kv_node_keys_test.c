@@ -118,9 +118,9 @@ static void full_disk_story(struct kvf *f)
 	kvf_remove(file_of(f, 1, "key"));
 	CHECK_OK(symlink("/dev/full", file_of(f, 1, "key.tmp")));
 	CHECK_OK(kvf_start(f, 1));
+	CHECK_OK(symlink("/dev/full", file_of(f, 1, "key.tmp"))); /* a failed write removes it */
 	CHECK_ERR(kvf_enrol(f, 1), ERR_NOSPACE);
 	CHECK_INT_EQ(who_of(f, 1).door, KV_DOOR_OPEN);
-	kvf_remove(file_of(f, 1, "key.tmp"));
 	CHECK_OK(kvf_enrol(f, 1));
 
 	kvf_kill(f, 1);

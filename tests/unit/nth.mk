@@ -18,3 +18,5 @@ $(NTH_FILE_TESTS:%=$(BUILD)/%): $(BUILD)/tests/unit/nth_files.o
 $(BUILD)/tests/unit/wal/wal_nth_test: LDFLAGS += $(patsubst %,-Wl$(comma)--wrap=wal_%,open append submit truncate read)
 
 $(BUILD)/tests/scenario/kv_start_nth_test: LDFLAGS += -Wl,--wrap=engine_rocks_reserve
+
+$(BUILD)/tests/unit/base/base_file_replace_test: LDFLAGS += -Wl,--wrap=fsync

@@ -2,11 +2,11 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/file_replace.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/thread.h"
@@ -23,24 +23,6 @@ int own_file_open(int dir, const char *name, int flags)
 	return -1;
 }
 
-static int put(int dir, const char *name, const char *text, bool replaces)
-{
-	char *draft = mem_must_printf("%s.paxfs-draft-%d", name, (int)getpid());
-	int fd = own_file_open(dir, draft, O_WRONLY | O_CREAT | O_TRUNC), error = errno;
-
-	if (fd >= 0) {
-		errno = ENOSPC; /* of a short write */
-		error = 0;
-		if (write(fd, text, strlen(text)) != (ssize_t)strlen(text) || fsync(fd) != 0 ||
-		    (replaces ? renameat(dir, draft, dir, name) : linkat(dir, draft, dir, name, 0)) != 0)
-			error = errno;
-		(void)unlinkat(dir, draft, 0);
-		close(fd);
-	}
-	mem_free(draft);
-	return error;
-}
-
 static int store(const char *path, const char *name, const char *text, bool replaces)
 {
 	char *parent = mem_must_printf("%.*s", (int)(strrchr(path, '/') - path), path);
@@ -54,10 +36,9 @@ static int store(const char *path, const char *name, const char *text, bool repl
 	if (dir < 0)
 		return errno;
 	if (text[0])
-		error = put(dir, name, text, replaces);
-	else if (unlinkat(dir, name, 0) != 0 && errno != ENOENT)
-		error = errno;
-	if (!error && fsync(dir) != 0)
+		error = file_replace(dir, name, slice_str(text),
+				     (struct file_replace_options){.only_new = !replaces});
+	else if ((unlinkat(dir, name, 0) != 0 && errno != ENOENT) || fsync(dir) != 0)
 		error = errno;
 	close(dir);
 	return error;

@@ -14,6 +14,7 @@
 
 #include "base/child.h"
 #include "base/err.h"
+#include "base/file_replace.h"
 #include "base/mem.h"
 #include "mount/mount_row.h"
 #include "mount/mount_type.h"
@@ -209,28 +210,6 @@ int local_store_load(struct local_store *s, const char *data, struct msg *m)
 	return err;
 }
 
-static int write_text(int fd, const char *text)
-{
-	size_t len = strlen(text);
-
-	errno = ENOSPC; /* of a short write */
-	return write(fd, text, len) == (ssize_t)len && fsync(fd) == 0 ? 0 : err_from_errno(errno);
-}
-
-static int replace_file(const char *path, const char *text)
-{
-	char *tmp = mem_must_printf("%s.new", path);
-	int fd = open(tmp, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
-	int err = fd < 0 ? err_from_errno(errno) : write_text(fd, text);
-
-	if (fd >= 0 && (close(fd) != 0 || (!err && rename(tmp, path) != 0)))
-		err = ERR_IO;
-	if (err)
-		(void)unlink(tmp);
-	mem_free(tmp);
-	return err;
-}
-
 /* For a full disk: within the file's own first block. Until the file is cut, newlines hide the old
  * text's end. */
 static int overwrite_file(const char *path, const char *text)
@@ -249,9 +228,11 @@ static int overwrite_file(const char *path, const char *text)
 		memset(block, '\n', (size_t)old);
 		/* NOLINTNEXTLINE(bugprone-not-null-terminated-result): the block ends with zeros */
 		memcpy(block, text, len);
-		err = write_text(fd, block);
-		if (!err && ftruncate(fd, (off_t)len) != 0)
-			err = ERR_IO;
+		errno = ENOSPC; /* of a short write */
+		if (write(fd, block, strlen(block)) != (ssize_t)strlen(block) || fsync(fd) != 0)
+			err = err_from_errno(errno);
+		else
+			err = ftruncate(fd, (off_t)len) != 0 ? ERR_IO : 0;
 	}
 	close(fd);
 	return err;
@@ -285,9 +266,11 @@ static json_t *to_json(const struct local_store *s)
 static int save_text(const struct local_store *s, const char *name, const char *text, struct msg *m)
 {
 	char *path = mem_must_printf("%s/%s", s->data, name);
-	int err = text ? replace_file(path, text) : ERR_NOMEM;
+	struct file_replace_options o = {.draft_suffix = ".new", .is_public = true};
+	int error = text ? file_replace(AT_FDCWD, path, slice_str(text), o) : ENOMEM;
+	int err = error ? err_from_errno(error) : 0;
 
-	if (err == ERR_NOSPACE)
+	if (text && err == ERR_NOSPACE)
 		err = overwrite_file(path, text);
 	if (err)
 		msg_set(m, err, "%s: %s", path, err_text(err));

@@ -1,0 +1,20 @@
+/* Replaces a small file durably: write a draft, sync it, rename it, sync the directory. */
+#ifndef PAXFS_BASE_FILE_REPLACE_H
+#define PAXFS_BASE_FILE_REPLACE_H
+
+#include <stdbool.h>
+
+#include "base/slice.h"
+
+struct file_replace_options {
+	const char *draft_suffix; /* for a single writer; NULL: a random one */
+	bool is_public;		  /* mode 0644 instead of 0600 */
+	bool only_new;		  /* EEXIST if the file exists */
+	void (*before_rename)(const char *path); /* for failpoints; may be NULL */
+};
+
+/* @dir and @path as for openat(2). Returns 0 or an errno; either way the file is whole, and the
+ * draft is gone. */
+int file_replace(int dir, const char *path, struct slice bytes, struct file_replace_options o);
+
+#endif

@@ -21,8 +21,6 @@
 
 #define PREFIX	     "paxfs-" /* the node's birth follows */
 #define BIRTH_DIGITS 16
-#define NEW_LINK     BLOCK_DIR_LINK ".tmp"
-#define STARTS	     "blocks.starts" /* a small file on each disk */
 
 static int cannot(const char *what, const char *path, struct msg *m)
 {
@@ -100,7 +98,7 @@ static int choose_path(const struct datadir *data, const char *parent, struct bl
 	char real[PATH_MAX], own[PATH_MAX];
 
 	if (!realpath(parent, real))
-		return has_entry(data, STARTS) ? missing(parent, m) : cannot("use", parent, m);
+		return has_entry(data, DATADIR_STARTS) ? missing(parent, m) : cannot("use", parent, m);
 	if (realpath(data->path, own) && strncmp(real, own, strlen(own)) == 0 &&
 	    strchr("/", real[strlen(own)]))
 		return msg_set(m, ERR_INVAL, "--blocks %s must lie outside the data directory",
@@ -168,12 +166,13 @@ static int make_link(const struct datadir *data, const struct block_dir *b, stru
 		close(parent);
 	if (err)
 		return err;
-	(void)unlinkat(data->fd, NEW_LINK, 0);
-	(void)unlinkat(data->fd, BLOCK_DIR_LINK, AT_REMOVEDIR); /* only an empty one */
-	if (symlinkat(b->path, data->fd, NEW_LINK) != 0 ||
-	    renameat(data->fd, NEW_LINK, data->fd, BLOCK_DIR_LINK) != 0 || fsync(data->fd) != 0)
-		return msg_set(m, err_from_errno(errno), "cannot create %s/" BLOCK_DIR_LINK ": %s",
-			       data->path, strerror(errno));
+	(void)unlinkat(data->fd, DATADIR_BLOCKS_DRAFT, 0);
+	(void)unlinkat(data->fd, DATADIR_BLOCKS, AT_REMOVEDIR); /* only an empty one */
+	if (symlinkat(b->path, data->fd, DATADIR_BLOCKS_DRAFT) != 0 ||
+	    renameat(data->fd, DATADIR_BLOCKS_DRAFT, data->fd, DATADIR_BLOCKS) != 0 ||
+	    fsync(data->fd) != 0)
+		return msg_set(m, err_from_errno(errno), "cannot create %s/%s: %s",
+			       data->path, DATADIR_BLOCKS, strerror(errno));
 	return 0;
 }
 
@@ -186,7 +185,7 @@ bool block_dir_is_gone(const struct block_dir *b, const struct datadir *data)
 {
 	struct stat linked, opened;
 
-	if (fstatat(data->fd, BLOCK_DIR_LINK, &linked, 0) != 0 || fstat(b->fd, &opened) != 0)
+	if (fstatat(data->fd, DATADIR_BLOCKS, &linked, 0) != 0 || fstat(b->fd, &opened) != 0)
 		return errno != ENOMEM;
 	errno = ENOENT;
 	return !is_same(&linked, &opened);
@@ -223,11 +222,11 @@ static int check_single(const struct datadir *data, const struct block_dir *b, s
 	char *link, real[PATH_MAX];
 	int err;
 
-	if (!datadir_has(data, BLOCK_DIR_LINK) ||
-	    (fstatat(data->fd, BLOCK_DIR_LINK, &linked, 0) == 0 && stat(b->path, &chosen) == 0 &&
+	if (!datadir_has(data, DATADIR_BLOCKS) ||
+	    (fstatat(data->fd, DATADIR_BLOCKS, &linked, 0) == 0 && stat(b->path, &chosen) == 0 &&
 	     is_same(&linked, &chosen)))
 		return 0;
-	link = datadir_path(data, BLOCK_DIR_LINK);
+	link = datadir_path(data, DATADIR_BLOCKS);
 	err = advise_move(realpath(link, real) ? real : link, data, b, m);
 	mem_free(link);
 	return err;
@@ -267,7 +266,7 @@ static uint64_t read_starts(const struct datadir *d) /* 0: not known */
 {
 	struct buf b = BUF_INIT;
 	uint64_t starts =
-		datadir_read(d, STARTS, &b, NULL) == 0 && b.len == 8 ? le64_get(b.data) : 0;
+		datadir_read(d, DATADIR_STARTS, &b, NULL) == 0 && b.len == 8 ? le64_get(b.data) : 0;
 
 	buf_release(&b);
 	return starts;
@@ -295,10 +294,10 @@ static int count_start(const struct datadir *data, const struct block_dir *b, st
 			data->path, b->path);
 	le64_put(next, u64_max(read_starts(data), read_starts(&disk)) + 1);
 	if (read_starts(&disk) < read_starts(data))
-		err = datadir_write(data, BLOCK_DIR_STALE, slice_of(next, sizeof(next)), m);
+		err = datadir_write(data, DATADIR_BLOCKS_STALE, slice_of(next, sizeof(next)), m);
 	if (!err)
-		err = datadir_write(data, STARTS, slice_of(next, sizeof(next)), m);
-	if (!err && (err = datadir_write(&disk, STARTS, slice_of(next, sizeof(next)), m)) != 0)
+		err = datadir_write(data, DATADIR_STARTS, slice_of(next, sizeof(next)), m);
+	if (!err && (err = datadir_write(&disk, DATADIR_STARTS, slice_of(next, sizeof(next)), m)) != 0)
 		(void)msg_wrap(m, err, "the --blocks disk");
 	return err == ERR_NOSPACE ? msg_set(m, 0, "%s", "") : err;
 }
@@ -310,9 +309,9 @@ static int open_chosen(const struct datadir *data, struct block_dir *b, uint64_t
 {
 	struct stat st;
 	bool dangles =
-		has_entry(data, BLOCK_DIR_LINK) && fstatat(data->fd, BLOCK_DIR_LINK, &st, 0) != 0;
-	bool is_new = !dangles && !has_entry(data, STARTS);
-	char *linked = block_dir_of_link(data->fd, BLOCK_DIR_LINK);
+		has_entry(data, DATADIR_BLOCKS) && fstatat(data->fd, DATADIR_BLOCKS, &st, 0) != 0;
+	bool is_new = !dangles && !has_entry(data, DATADIR_STARTS);
+	char *linked = block_dir_of_link(data->fd, DATADIR_BLOCKS);
 	bool links = !linked || strcmp(linked, b->path) != 0;
 	int err = check_single(data, b, m);
 
@@ -334,7 +333,7 @@ static int open_chosen(const struct datadir *data, struct block_dir *b, uint64_t
 /* Does `blocks` lead to another disk? @real gets its path. */
 static bool lies_apart(const struct datadir *data, char real[PATH_MAX])
 {
-	char *link = datadir_path(data, BLOCK_DIR_LINK);
+	char *link = datadir_path(data, DATADIR_BLOCKS);
 	struct stat linked, own;
 	bool is_apart = stat(link, &linked) == 0 && fstat(data->fd, &own) == 0 &&
 			linked.st_dev != own.st_dev && realpath(link, real) &&
@@ -351,20 +350,20 @@ static int follow_link(const struct datadir *data, const char *old, struct block
 	char *parent, real[PATH_MAX];
 	int err;
 
-	b->path = block_dir_of_link(data->fd, BLOCK_DIR_LINK);
+	b->path = block_dir_of_link(data->fd, DATADIR_BLOCKS);
 	if (b->path && birth_of(b->path) != data->birth)
-		return msg_set(m, ERR_IDENTITY, "%s/" BLOCK_DIR_LINK " leads to another node's %s",
-			       data->path, b->path);
-	if (b->path || has_entry(data, BLOCK_DIR_LINK "/" STARTS)) /* or it was moved here */
+		return msg_set(m, ERR_IDENTITY, "%s/%s leads to another node's %s",
+			       data->path, DATADIR_BLOCKS, b->path);
+	if (b->path || has_entry(data, DATADIR_STARTS_LINKED)) /* or it was moved here */
 		return 0;
-	if (lies_apart(data, real) && datadir_has(data, BLOCK_DIR_LINK))
+	if (lies_apart(data, real) && datadir_has(data, DATADIR_BLOCKS))
 		return 0; /* a full or new disk has no count */
-	if (has_entry(data, STARTS))
+	if (has_entry(data, DATADIR_STARTS))
 		return msg_set(m, ERR_IDENTITY,
-			       "the block files are missing from %s/" BLOCK_DIR_LINK
-			       ": mount their disk, or give --blocks to restore the link",
-			       data->path);
-	if (!old || has_entry(data, BLOCK_DIR_LINK))
+			       "the block files are missing from %s/%s: mount their disk, or "
+			       "give --blocks to restore the link",
+			       data->path, DATADIR_BLOCKS);
+	if (!old || has_entry(data, DATADIR_BLOCKS))
 		return 0;
 	parent = parent_of(old);
 	err = choose_path(data, parent, b, m);
@@ -381,12 +380,12 @@ static int adopt(const struct datadir *data, struct block_dir *b, struct msg *m)
 
 	if (!lies_apart(data, real))
 		return 0;
-	if (!has_entry(data, "cluster") && !has_entry(data, "cluster" DATADIR_COPY) &&
-	    !has_entry(data, STARTS) && !has_entry(data, DATADIR_REPLACED))
+	if (!has_entry(data, DATADIR_CLUSTER) && !has_entry(data, DATADIR_CLUSTER_COPY) &&
+	    !has_entry(data, DATADIR_STARTS) && !has_entry(data, DATADIR_REPLACED))
 		return msg_set(m, ERR_INVAL,
-			       "%s/" BLOCK_DIR_LINK " lies on another disk: remove that mount or "
+			       "%s/%s lies on another disk: remove that mount or "
 			       "link, and name the disk with --blocks",
-			       data->path);
+			       data->path, DATADIR_BLOCKS);
 	b->path = mem_must_strdup(real);
 	log_info("%s lies on another disk, which counts as that of --blocks", real);
 	err = lock(b, m);
@@ -396,11 +395,11 @@ static int adopt(const struct datadir *data, struct block_dir *b, struct msg *m)
 int block_dir_open(const struct datadir *data, const char *parent, struct block_dir *out,
 		   struct msg *m)
 {
-	char *old = block_dir_of_link(data->fd, BLOCK_DIR_OLD_LINK), *other = NULL;
+	char *old = block_dir_of_link(data->fd, DATADIR_REPLACED_BLOCKS), *other = NULL;
 	int err;
 
 	*out = (struct block_dir){.fd = -1};
-	if (parent && !has_entry(data, STARTS))
+	if (parent && !has_entry(data, DATADIR_STARTS))
 		(void)mkdir(parent, 0700); /* else choose_path() fails */
 	err = parent ? choose_path(data, parent, out, m) : follow_link(data, old, out, m);
 	if (!err && out->path) {
@@ -442,8 +441,8 @@ void block_dir_close(struct block_dir *b, const struct datadir *data)
 {
 	if (b->path && b->fd >= 0) {
 		if (data->abandoned && data->created) {
-			(void)unlinkat(b->fd, STARTS, 0);
-			(void)unlinkat(b->fd, STARTS ".tmp", 0);
+			(void)unlinkat(b->fd, DATADIR_STARTS, 0);
+			(void)unlinkat(b->fd, DATADIR_STARTS_DRAFT, 0);
 			(void)rmdir(b->path);
 		}
 		close(b->fd);

@@ -5,10 +5,6 @@
 
 #include "kv/datadir/datadir.h"
 
-#define BLOCK_DIR_LINK	   "blocks"
-#define BLOCK_DIR_OLD_LINK DATADIR_REPLACED "/" BLOCK_DIR_LINK
-#define BLOCK_DIR_STALE	   "blocks.stale" /* in DATA, until a scrub has read the block files */
-
 struct block_dir {
 	char *path; /* owned; NULL: the node has one disk, and `fd` means nothing */
 	int fd;	    /* holds the lock */

@@ -114,23 +114,23 @@ int datadir_read_secret(const struct datadir *d, const char *name, char *out, si
 /* How far the replacement of a small file has come. */
 static void failpoints_tmp(const char *name)
 {
-	FAILPOINT_IF(strcmp(name, "peers") == 0, peers_before_rename);
-	FAILPOINT_IF(strcmp(name, "node") == 0, node_before_rename);
-	FAILPOINT_IF(strcmp(name, "cluster") == 0, cluster_before_rename);
+	FAILPOINT_IF(strcmp(name, DATADIR_PEERS) == 0, peers_before_rename);
+	FAILPOINT_IF(strcmp(name, DATADIR_NODE) == 0, node_before_rename);
+	FAILPOINT_IF(strcmp(name, DATADIR_CLUSTER) == 0, cluster_before_rename);
 	(void)name;
 }
 
 static void failpoints_renamed(const char *name)
 {
-	FAILPOINT_IF(strcmp(name, "peers") == 0, peers_after_rename);
-	FAILPOINT_IF(strcmp(name, "node") == 0, node_after_rename);
-	FAILPOINT_IF(strcmp(name, "cluster") == 0, cluster_after_rename);
+	FAILPOINT_IF(strcmp(name, DATADIR_PEERS) == 0, peers_after_rename);
+	FAILPOINT_IF(strcmp(name, DATADIR_NODE) == 0, node_after_rename);
+	FAILPOINT_IF(strcmp(name, DATADIR_CLUSTER) == 0, cluster_after_rename);
 	(void)name;
 }
 
 int datadir_write_secret(const struct datadir *d, const char *name, struct slice bytes, struct msg *m)
 {
-	struct file_replace_options o = {.draft_suffix = ".tmp", .before_rename = failpoints_tmp};
+	struct file_replace_options o = {.draft_suffix = DATADIR_DRAFT, .before_rename = failpoints_tmp};
 	int error = file_replace(d->fd, name, bytes, o);
 
 	if (error)
@@ -190,16 +190,10 @@ static bool is_dot(const char *name)
 	return strcmp(name, ".") == 0 || strcmp(name, "..") == 0;
 }
 
-bool datadir_outlasts_node(const char *name)
-{
-	return is_dot(name) || strcmp(name, "LOCK") == 0 || strcmp(name, "lost+found") == 0 ||
-	       strcmp(name, DATADIR_REPLACED) == 0 || strcmp(name, DATADIR_REJOIN) == 0;
-}
-
 /* What a creation that was cut short may have left, and what a fresh volume has. */
 static bool is_harmless(const char *name)
 {
-	return datadir_outlasts_node(name) || strcmp(name, "node.tmp") == 0;
+	return datadir_outlasts_node(name) || strcmp(name, DATADIR_NODE_DRAFT) == 0;
 }
 
 bool datadir_has(const struct datadir *d, const char *name)
@@ -252,7 +246,7 @@ static int lock(struct datadir *d, struct msg *m)
 	char text[32];
 	ssize_t n;
 
-	d->lock_fd = openat(d->fd, "LOCK", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+	d->lock_fd = openat(d->fd, DATADIR_LOCK, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	if (d->lock_fd < 0)
 		return sys_error(m, "open LOCK in", d->path);
 	if (flock(d->lock_fd, LOCK_EX | LOCK_NB) != 0) {
@@ -298,7 +292,7 @@ static int check_own(const struct datadir *d, struct msg *m)
 	struct msg why;
 	int err = check_empty(d, &why);
 
-	if (!err || faccessat(d->fd, "node", F_OK, 0) == 0 || datadir_has(d, "node" DATADIR_COPY))
+	if (!err || faccessat(d->fd, DATADIR_NODE, F_OK, 0) == 0 || datadir_has(d, DATADIR_NODE_COPY))
 		return 0;
 	return msg_set(m, err, "%s", why.text);
 }
@@ -320,7 +314,7 @@ int datadir_open(const char *path, uint32_t node, uint64_t birth, uint64_t wall_
 		err = lock(&d, m);
 	if (!err)
 		err = datadir__mend_at_start(&d, m);
-	if (!err && fstatat(d.fd, "node", &st, 0) == 0)
+	if (!err && fstatat(d.fd, DATADIR_NODE, &st, 0) == 0)
 		err = datadir__identity_read(&d, node, m);
 	else if (!err && (err = check_empty(&d, m)) == 0)
 		err = datadir__identity_write(&d, node, birth, wall_ns, m);
@@ -350,7 +344,7 @@ static int remove_one(const char *path, const struct stat *st, int type, struct 
 
 static bool stays(const char *name)
 {
-	return datadir_outlasts_node(name) || strcmp(name, "node") == 0;
+	return datadir_outlasts_node(name) || strcmp(name, DATADIR_NODE) == 0;
 }
 
 /* It was empty before (check_empty): all of it is of the start that failed. The file that claims it
@@ -368,7 +362,7 @@ static void clear(struct datadir *d)
 		mem_free(name);
 	}
 	if (!failed && !errno)
-		(void)unlinkat(d->fd, "node", 0);
+		(void)unlinkat(d->fd, DATADIR_NODE, 0);
 }
 
 void datadir_close(struct datadir *d)
@@ -378,7 +372,7 @@ void datadir_close(struct datadir *d)
 	if (d->abandoned && d->created)
 		clear(d);
 	if (d->abandoned && d->made && d->lock_fd >= 0) {
-		(void)unlinkat(d->fd, "LOCK", 0);
+		(void)unlinkat(d->fd, DATADIR_LOCK, 0);
 		(void)rmdir(d->path);
 	}
 	if (d->lock_fd >= 0)

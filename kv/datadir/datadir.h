@@ -10,14 +10,10 @@
 
 #include "base/buf.h"
 #include "base/msg.h"
+#include "kv/datadir/datadir_entry.h"
 
 #define DATADIR_FILE_SIZE_MAX (16u * 1024u * 1024u) /* of a small file */
 #define DATADIR_NODE_LATER    UINT32_MAX /* for datadir_open: as 0, but a new one gets its id later */
-
-#define DATADIR_COPY ".copy" /* behind the name of a small file */
-#define DATADIR_REPLACED                                                                           \
-	"replaced"		/* a directory with all files of the node that was here before */
-#define DATADIR_REJOIN "rejoin" /* the addresses at which its successor joins */
 
 struct datadir {
 	char *path;	     /* owned */
@@ -61,6 +57,7 @@ struct datadir_mended datadir_mend(const struct datadir *d);
 
 bool datadir_outlasts_node(const char *name); /* this entry of the directory belongs to no node */
 bool datadir_has(const struct datadir *d, const char *name); /* a non-empty file or directory */
+int datadir_malformed(const struct datadir *d, const char *name, struct msg *m); /* ERR_CORRUPT */
 char *datadir_path(const struct datadir *d, const char *name); /* the caller frees it */
 
 #endif

@@ -22,26 +22,30 @@
 struct pair {
 	const char *name, *copy;
 	const char *seal;     /* the temporary file, which a write by any release uses up */
+	unsigned traits;
 	pthread_mutex_t lock; /* a mend must not overtake a write */
 };
 
-#define PAIR(name)                                                                                 \
-	{                                                                                          \
-		name, name DATADIR_COPY, name ".tmp", PTHREAD_MUTEX_INITIALIZER                    \
-	}
+#define PAIR(id, name, traits)                                                                     \
+	{name, name DATADIR_COPY, name DATADIR_DRAFT, traits, PTHREAD_MUTEX_INITIALIZER},
 
-static struct pair pairs[] = {
-	PAIR("node"),	   PAIR("cluster"),  PAIR("roster"), PAIR("peers"),
-	PAIR("installed"), PAIR("owner"),    PAIR("rescue"), PAIR("fenced"),
-	PAIR("damaged"),   PAIR("bad-keys"), PAIR("kept"),   PAIR("forked"),
-	PAIR("lost-keys"),
-};
+static struct pair pairs[] = {DATADIR_ENTRIES(PAIR)}; /* only those with ENTRY_COPIED have the files */
 
 #define PAIRS_END (pairs + sizeof(pairs) / sizeof(pairs[0]))
 
-static bool is_named(const struct pair *p, const char *name)
+static struct pair *find(const char *name)
 {
-	return strcmp(p->name, name) == 0;
+	for (struct pair *p = pairs; p < PAIRS_END; p++)
+		if (strcmp(p->name, name) == 0)
+			return p;
+	return NULL;
+}
+
+bool datadir_outlasts_node(const char *name)
+{
+	const struct pair *p = find(name);
+
+	return p ? p->traits & ENTRY_OUTLASTS : strcmp(name, ".") == 0 || strcmp(name, "..") == 0;
 }
 
 static void seal_text(struct slice payload, char text[SEAL_SIZE])
@@ -107,16 +111,17 @@ static int write_copy(const struct datadir *d, const struct pair *p, struct slic
 
 int datadir_write(const struct datadir *d, const char *name, struct slice payload, struct msg *m)
 {
-	struct pair *p = pairs;
+	struct pair *p = find(name);
 	int err;
 
-	for (; p < PAIRS_END && !is_named(p, name); p++)
-		CHECK(strcmp(name, p->copy) != 0 && strcmp(name, p->seal) != 0);
-	if (p == PAIRS_END)
+	CHECK(!p || !(p->traits & ENTRY_SECRET));
+	for (const struct pair *q = pairs; q < PAIRS_END; q++)
+		CHECK(strcmp(name, q->copy) != 0 && strcmp(name, q->seal) != 0);
+	if (!p || !(p->traits & ENTRY_COPIED))
 		return datadir__write_one(d, name, payload, m);
 	pthread_mutex_lock(&p->lock);
 	err = datadir__write_one(d, name, payload, m);
-	if (!err && !(is_named(p, "peers") && overwrite_copy(d, p)))
+	if (!err && !((p->traits & ENTRY_OFTEN) && overwrite_copy(d, p)))
 		err = write_copy(d, p, payload, m);
 	if (!err)
 		seal(d, p, payload);
@@ -213,7 +218,7 @@ static int mend(const struct datadir *d, struct pair *p, bool trusts_copy,
 		err = mend_copy(d, p, buf_slice(&file), sum, m);
 	} else if (is_lost) {
 		tell(d, p->name, false, sum);
-		if (is_named(p, "bad-keys") || is_named(p, "lost-keys")) /* a scrub finds them again */
+		if (p->traits & ENTRY_EXPENDABLE)
 			(void)unlinkat(d->fd, p->copy, 0);
 		else if (!copy_err || file_err == ERR_NOT_FOUND)
 			err = ERR_CORRUPT;
@@ -232,40 +237,35 @@ struct datadir_mended datadir_mend(const struct datadir *d)
 	struct msg m = {""};
 
 	for (struct pair *p = pairs; p < PAIRS_END; p++) {
-		if (!reload(d, p->name) || !reload(d, p->copy))
+		if (!(p->traits & ENTRY_COPIED) || !reload(d, p->name) || !reload(d, p->copy))
 			continue;
 		pthread_mutex_lock(&p->lock);
 		if (mend(d, p, true, &sum, &m) != 0)
 			log_warn("%s", m.text);
 		pthread_mutex_unlock(&p->lock);
 	}
-	(void)reload(d, "key");
+	(void)reload(d, DATADIR_KEY);
 	return sum;
-}
-
-/* An older program writes these once, or never. */
-static bool stays_current(const struct pair *p)
-{
-	return is_named(p, "cluster") || is_named(p, "fenced") || is_named(p, "kept") ||
-	       is_named(p, "forked");
 }
 
 int datadir__mend_at_start(const struct datadir *d, struct msg *m)
 {
 	struct datadir_mended sum = {0};
 	struct datadir seen = *d;
-	int err = datadir__identity_read_file(&seen, "node", DATADIR_NODE_LATER, m);
+	int err = datadir__identity_read_file(&seen, DATADIR_NODE, DATADIR_NODE_LATER, m);
 	bool is_current;
 
 	if ((err == ERR_NOT_FOUND || is_damage(err)) &&
-	    datadir__identity_read_file(&seen, "node" DATADIR_COPY, DATADIR_NODE_LATER, NULL) == 0)
+	    datadir__identity_read_file(&seen, DATADIR_NODE_COPY, DATADIR_NODE_LATER, NULL) == 0)
 		err = 0;
 	if (err)
 		return err == ERR_NOT_FOUND ? 0 : err;
 	is_current = kv_has(seen.level, KV_FEATURE_FILE_COPIES);
 	for (struct pair *p = pairs; !err && p < PAIRS_END; p++) {
+		if (!(p->traits & ENTRY_COPIED))
+			continue;
 		pthread_mutex_lock(&p->lock);
-		err = mend(d, p, is_current || stays_current(p), &sum, m);
+		err = mend(d, p, is_current || (p->traits & ENTRY_ONCE), &sum, m);
 		pthread_mutex_unlock(&p->lock);
 	}
 	return err;

@@ -4,9 +4,14 @@
 #include "base/err.h"
 #include "kv/roster/roster.h"
 
+int datadir_malformed(const struct datadir *d, const char *name, struct msg *m)
+{
+	return msg_set(m, ERR_CORRUPT, "%s/%s: malformed", d->path, name);
+}
+
 int datadir__identity_read(struct datadir *d, uint32_t node, struct msg *m)
 {
-	return datadir__identity_read_file(d, "node", node, m);
+	return datadir__identity_read_file(d, DATADIR_NODE, node, m);
 }
 
 int datadir__identity_read_file(struct datadir *d, const char *name, uint32_t node, struct msg *m)
@@ -26,7 +31,7 @@ int datadir__identity_read_file(struct datadir *d, const char *name, uint32_t no
 			err = msg_set(m, ERR_UNSUPPORTED, "%s needs a newer paxfs, of level %u", d->path,
 				      d->level);
 		else if (dec_end(&dec) != 0 || d->level == 0 || (d->node == 0 && d->level == 1))
-			err = msg_set(m, ERR_CORRUPT, "%s/node: malformed", d->path);
+			err = datadir_malformed(d, DATADIR_NODE, m);
 		else if (d->node == 0 && node != DATADIR_NODE_LATER)
 			err = msg_set(m, ERR_IDENTITY,
 				      "%s has not joined yet: start it with --join and without --id, or "
@@ -53,9 +58,9 @@ int datadir_identity_update(struct datadir *d, uint32_t node, uint32_t level, st
 	if (d->closed)
 		enc_bool(&b, true);
 	if (buf_ok(&b))
-		err = datadir_write(d, "node", buf_slice(&b), m);
+		err = datadir_write(d, DATADIR_NODE, buf_slice(&b), m);
 	else
-		err = msg_set(m, ERR_NOMEM, "cannot write %s/node: out of memory", d->path);
+		err = msg_set(m, ERR_NOMEM, "cannot write %s/%s: out of memory", d->path, DATADIR_NODE);
 	buf_release(&b);
 	if (err)
 		return err;

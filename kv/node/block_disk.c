@@ -19,7 +19,6 @@
 #define REFUSED_NS (5 * NS_PER_S)  /* a disk that has refused growth counts as full so long */
 #define FAILING_NS (10 * NS_PER_S) /* of other errors in a row; a lack of descriptors may pass */
 
-#define WARY_FILE "blocks.full" /* in the data directory */
 #define WARY_PUTS 2048u		/* fill two flushes, so each restart is followed by progress */
 
 struct disk_call { /* on its thread's stack */
@@ -51,10 +50,10 @@ static void die_if_gone(const struct block_disk *d)
 	if (!block_dir_is_gone(&d->dir, d->data))
 		return;
 	if (errno != ENOENT)
-		logger_die("a disk has failed: cannot follow %s/" BLOCK_DIR_LINK " to %s: %s",
-			   d->data->path, d->dir.path, strerror(errno));
-	logger_die("the --blocks disk is missing: %s/" BLOCK_DIR_LINK " no longer leads to %s",
-		   d->data->path, d->dir.path);
+		logger_die("a disk has failed: cannot follow %s/%s to %s: %s",
+			   d->data->path, DATADIR_BLOCKS, d->dir.path, strerror(errno));
+	logger_die("the --blocks disk is missing: %s/%s no longer leads to %s",
+		   d->data->path, DATADIR_BLOCKS, d->dir.path);
 }
 
 /* ---- the device ---- */
@@ -171,7 +170,7 @@ static int sync_wary_put(struct block_disk *d, struct msg *m)
 	if (err)
 		d->wary_puts = WARY_PUTS;
 	else if (--d->wary_puts == 0)
-		(void)unlinkat(d->data->fd, WARY_FILE, 0);
+		(void)unlinkat(d->data->fd, DATADIR_BLOCKS_FULL, 0);
 	return err;
 }
 
@@ -200,7 +199,7 @@ static int disk_put(struct cell_device *device, uint32_t cell, const void *block
 /* Only the log still has the blocks. Returns if the process cannot restart itself. */
 static void restart_warily(const struct block_disk *d)
 {
-	int fd = openat(d->data->fd, WARY_FILE, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+	int fd = openat(d->data->fd, DATADIR_BLOCKS_FULL, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
 
 	if (fd < 0)
 		return;
@@ -257,9 +256,9 @@ int block_disk_open(struct datadir *data, const struct kv_node_config *cfg, stru
 	d->data = data;
 	d->cfg = cfg;
 	d->dir = dir;
-	d->wary_puts = faccessat(data->fd, WARY_FILE, F_OK, 0) == 0 ? WARY_PUTS : 0;
+	d->wary_puts = faccessat(data->fd, DATADIR_BLOCKS_FULL, F_OK, 0) == 0 ? WARY_PUTS : 0;
 	d->id = disk_id(dir.path);
-	d->files = cell_device_dir(data->path, BLOCK_DIR_LINK);
+	d->files = cell_device_dir(data->path, DATADIR_BLOCKS);
 	cell_device_dir_on_hard_disk(d->files);
 	d->device = (struct cell_device){&ops, d->files->writable};
 	pthread_mutex_init(&d->lock, NULL);

@@ -7,8 +7,6 @@
 #include "kv/account.h"
 #include "net/work_queue.h"
 
-#define KV_SALVAGE_FILE "salvage" /* the operator's consent to kv__cells_salvage() */
-
 struct block_disk;
 struct kv_job;
 struct kv_node;
@@ -26,7 +24,7 @@ struct node_cells {
 	uint64_t wanted_ns;		      /* when an entry or a chunk last asked for cells */
 	uint64_t written;		      /* cells of a late store, as of the last account */
 	uint64_t full_ns;		      /* when `disk` was last full */
-	bool salvages;			      /* this start has found KV_SALVAGE_FILE */
+	bool salvages;			      /* this start has found DATADIR_SALVAGE */
 };
 
 void kv__cells_init(struct kv_node *n);

@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "kv/node/node_internal.h"
 
-#define INSTALLED "installed" /* by group: the highest slot of a snapshot that was to be installed */
+/* DATADIR_INSTALLED has for each group the highest slot of a snapshot that was to be installed */
 
 struct file_job {
 	struct work_item work;
@@ -65,7 +65,7 @@ void kv__installed_write(struct node_group *g, uint64_t slot, kv_file_done_fn *d
 	for (uint32_t i = 0; i < n->group_count; i++)
 		enc_u64(&b, n->list[i]->installed);
 	buf_must(&b);
-	kv__file_write(n, INSTALLED, buf_slice(&b), done, ctx);
+	kv__file_write(n, DATADIR_INSTALLED, buf_slice(&b), done, ctx);
 	buf_release(&b);
 }
 
@@ -73,7 +73,7 @@ int kv__installed_load(struct kv_node *n, struct msg *m)
 {
 	struct buf b = BUF_INIT;
 	struct dec d;
-	int err = datadir_read(&n->dir, INSTALLED, &b, m);
+	int err = datadir_read(&n->dir, DATADIR_INSTALLED, &b, m);
 
 	dec_init(&d, buf_slice(&b));
 	for (uint32_t i = 0; !err && i < n->group_count && kv__file_has(n, &d, i); i++) {
@@ -90,7 +90,7 @@ int kv__installed_load(struct kv_node *n, struct msg *m)
 		kv__node_io.log_truncate(n, i, mark.slot);
 	}
 	if (!err && dec_end(&d) != 0)
-		err = msg_set(m, ERR_CORRUPT, "%s/" INSTALLED ": malformed", n->dir.path);
+		err = datadir_malformed(&n->dir, DATADIR_INSTALLED, m);
 	buf_release(&b);
 	return err == ERR_NOT_FOUND ? 0 : err;
 }

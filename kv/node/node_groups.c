@@ -351,7 +351,7 @@ static int check_layout(struct kv_node *n, const struct kv_layout *l, struct msg
 int kv__enter_cluster(struct kv_node *n, struct slice birth, struct msg *m)
 {
 	char text[2 * KV_CLUSTER_ID_SIZE + 1];
-	int err = datadir_write(&n->dir, "cluster", birth, m);
+	int err = datadir_write(&n->dir, DATADIR_CLUSTER, birth, m);
 
 	if (!err)
 		err = kv__layout_adopt(n, birth);

@@ -7,7 +7,6 @@
 #include "base/mem.h"
 #include "kv/node/node_internal.h"
 
-#define FENCED "fenced" /* file of the data directory: why this node votes no more */
 #define REFUSAL_LOG_NS (60 * NS_PER_S)
 
 /* ---- what they acknowledged ---- */
@@ -144,7 +143,7 @@ int kv__peers_load(struct kv_node *n, struct msg *m)
 {
 	struct buf b = BUF_INIT;
 	struct dec d;
-	int err = datadir_read(&n->dir, "peers", &b, m);
+	int err = datadir_read(&n->dir, DATADIR_PEERS, &b, m);
 
 	if (err == ERR_NOT_FOUND) {
 		buf_release(&b);
@@ -157,9 +156,9 @@ int kv__peers_load(struct kv_node *n, struct msg *m)
 		if (!err)
 			err = dec_end(&d);
 		if (err == ERR_NOMEM)
-			(void)msg_set(m, err, "%s/peers: out of memory", n->dir.path);
+			(void)msg_set(m, err, "%s/%s: out of memory", n->dir.path, DATADIR_PEERS);
 		else if (err)
-			err = msg_set(m, ERR_CORRUPT, "%s/peers: malformed", n->dir.path);
+			err = datadir_malformed(&n->dir, DATADIR_PEERS, m);
 	}
 	buf_release(&b);
 	return err;
@@ -198,8 +197,8 @@ static void remember(struct kv_node *n)
 {
 	struct msg m;
 
-	if (!datadir_has(&n->dir, FENCED) &&
-	    kv__dir_write(n, FENCED, slice_str(n->fence), &m) != 0)
+	if (!datadir_has(&n->dir, DATADIR_FENCED) &&
+	    kv__dir_write(n, DATADIR_FENCED, slice_str(n->fence), &m) != 0)
 		log_warn("%s", m.text);
 }
 
@@ -207,7 +206,7 @@ int kv__fence_load(struct kv_node *n, struct msg *m)
 {
 	struct buf why = BUF_INIT;
 	char text[sizeof(n->fence)];
-	int err = datadir_read(&n->dir, FENCED, &why, m);
+	int err = datadir_read(&n->dir, DATADIR_FENCED, &why, m);
 
 	if (!err) {
 		snprintf(text, sizeof(text), "%.*s", (int)why.len, (const char *)why.data);

@@ -39,7 +39,7 @@ static void write_peers(struct kv_node *n)
 	if (!n->has_layout || !n->online) /* what was not read must not be replaced */
 		return;
 	kv__peers_encode(n, &b);
-	if (buf_ok(&b) && kv__dir_write(n, "peers", buf_slice(&b), &m) != 0)
+	if (buf_ok(&b) && kv__dir_write(n, DATADIR_PEERS, buf_slice(&b), &m) != 0)
 		log_warn("%s", m.text);
 	buf_release(&b);
 }

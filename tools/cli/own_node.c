@@ -20,7 +20,7 @@ struct choice {
 int own_node_read_roster(const struct datadir *d, struct kv_roster *out, struct msg *m)
 {
 	struct buf b = BUF_INIT;
-	int err = datadir_read(d, "roster", &b, m);
+	int err = datadir_read(d, DATADIR_ROSTER, &b, m);
 
 	if (!err && (err = kv_roster_decode(buf_slice(&b), out)) != 0)
 		msg_set(m, err, "the membership record in %s is malformed", d->path);
@@ -62,7 +62,7 @@ static void consider(struct choice *c, char *dir)
 			kv_roster_release(&c->roster);
 			kv_roster_copy(&c->roster, &r);
 			mem_free(c->key_file);
-			c->key_file = mem_must_printf("%s/key", dir);
+			c->key_file = datadir_path(&d, DATADIR_KEY);
 		}
 	}
 	kv_roster_release(&r);

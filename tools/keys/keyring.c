@@ -15,6 +15,7 @@
 #include "base/list.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "kv/datadir/datadir_entry.h"
 #include "net/address.h"
 
 #define KEY_NAME "key"
@@ -486,7 +487,7 @@ int keyring_open(const char *key_file, struct keyring **out, struct msg *m)
 
 int keyring_open_node(const char *data, struct keyring **out, struct msg *m)
 {
-	return open_with(mem_must_printf("%s/" KEY_NAME, data), true, out, m);
+	return open_with(mem_must_printf("%s/%s", data, DATADIR_KEY), true, out, m);
 }
 
 void keyring_close(struct keyring *k)

@@ -109,9 +109,11 @@ static int check_unused(const char *data, struct msg *m)
 {
 	static const char names[] = "@(endpoints|targets.json|mount.pid|n+([0-9]).@(pid|token))";
 	DIR *dir = opendir(data);
-	bool is_store = dir && faccessat(dirfd(dir), "n1/node", F_OK, 0) == 0;
+	char *first = mem_must_printf("n1/%s", DATADIR_NODE);
+	bool is_store = dir && faccessat(dirfd(dir), first, F_OK, 0) == 0;
 	int err = 0;
 
+	mem_free(first);
 	for (const struct dirent *e; dir && !is_store && !err && (e = readdir(dir)) != NULL;)
 		if (fnmatch(names, e->d_name, FNM_EXTMATCH) == 0)
 			err = msg_set(m, ERR_EXISTS,

@@ -65,7 +65,7 @@ bool local_store_node_has(const struct local_store *s, uint32_t id, const char *
 bool local_store_is_marked(const struct local_store *s)
 {
 	for (uint32_t i = 0; i < s->node_count; i++)
-		if (local_store_node_has(s, s->nodes[i].id, "roster"))
+		if (local_store_node_has(s, s->nodes[i].id, DATADIR_ROSTER))
 			return true;
 	return false;
 }
@@ -74,7 +74,7 @@ bool local_store_has_lost(const struct local_store *s, uint32_t id)
 {
 	for (uint32_t i = 0; i < s->node_count; i++)
 		if (s->nodes[i].id == id && s->nodes[i].address[0])
-			return !local_store_node_has(s, id, "node") &&
+			return !local_store_node_has(s, id, DATADIR_NODE) &&
 			       (s->changed || local_store_is_marked(s));
 	return false;
 }
@@ -92,7 +92,7 @@ static char *addresses(const struct local_store *s, bool of_members)
 	for (const struct local_node *n = s->nodes; n < s->nodes + s->node_count; n++) {
 		char *shorter = out;
 
-		if (!n->address[0] || (of_members && !local_store_node_has(s, n->id, "cluster")))
+		if (!n->address[0] || (of_members && !local_store_node_has(s, n->id, DATADIR_CLUSTER)))
 			continue;
 		out = mem_must_printf("%s%s%s", shorter, shorter[0] ? "," : "", n->address);
 		mem_free(shorter);

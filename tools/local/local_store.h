@@ -2,6 +2,7 @@
 #ifndef PAXFS_TOOLS_LOCAL_LOCAL_STORE_H
 #define PAXFS_TOOLS_LOCAL_LOCAL_STORE_H
 
+#include "kv/datadir/datadir.h"
 #include "tools/cli/cli.h"
 
 #define LOCAL_NODES_MAX 31u

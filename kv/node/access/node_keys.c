@@ -7,9 +7,6 @@
 #include "kv/node/node_internal.h"
 #include "net/address.h"
 
-#define KEY   "key"
-#define OWNER "owner"
-
 /* ---- the door ---- */
 
 static bool is_closed(const struct kv_node *n)
@@ -58,10 +55,10 @@ static int read_keys(struct kv_node *n, struct msg *m)
 {
 	char text[KV_KEYFILE_SIZE];
 	size_t len = sizeof(text);
-	int err = datadir_read_secret(&n->dir, KEY, text, &len, m);
+	int err = datadir_read_secret(&n->dir, DATADIR_KEY, text, &len, m);
 
 	if (!err && (kv_keyfile_parse(slice_of(text, len), &n->gate.keys) != 0 || !n->gate.keys.key))
-		err = msg_set(m, ERR_CORRUPT, "%s/" KEY " is damaged", n->dir.path);
+		err = msg_set(m, ERR_CORRUPT, "%s/%s is damaged", n->dir.path, DATADIR_KEY);
 	explicit_bzero(text, sizeof(text));
 	return err;
 }
@@ -69,7 +66,8 @@ static int read_keys(struct kv_node *n, struct msg *m)
 static int write_keys(struct kv_node *n, const struct kv_keyfile *keys, struct msg *m)
 {
 	char text[KV_KEYFILE_SIZE];
-	int err = datadir_write_secret(&n->dir, KEY, slice_of(text, kv_keyfile_format(keys, text)), m);
+	int err = datadir_write_secret(&n->dir, DATADIR_KEY,
+				       slice_of(text, kv_keyfile_format(keys, text)), m);
 
 	explicit_bzero(text, sizeof(text));
 	return err;
@@ -86,7 +84,7 @@ void kv__keys_mend(struct kv_node *n, struct datadir_mended *sum)
 
 	if (!n->gate.keys.key || n->gate.token.secret) /* only the enrolment stores that key */
 		return;
-	err = datadir_read_secret(&n->dir, KEY, is, &len, &m);
+	err = datadir_read_secret(&n->dir, DATADIR_KEY, is, &len, &m);
 	is_sound = !err && slice_eq(slice_of(is, len),
 				    slice_of(wanted, kv_keyfile_format(&n->gate.keys, wanted)));
 	explicit_bzero(is, sizeof(is));
@@ -94,8 +92,8 @@ void kv__keys_mend(struct kv_node *n, struct datadir_mended *sum)
 	if (is_sound || err == ERR_PERM || err == ERR_ACCESS)
 		return;
 	err = write_keys(n, &n->gate.keys, &m);
-	log_warn("%s/" KEY " is damaged or missing, and %s written anew: check this node's disk",
-		 n->dir.path, err ? "cannot be" : "is");
+	log_warn("%s/%s is damaged or missing, and %s written anew: check this node's disk",
+		 n->dir.path, DATADIR_KEY, err ? "cannot be" : "is");
 	metric_note_damage(DAMAGE_LOG);
 	sum->rewritten += !err;
 	sum->damaged += err != 0;
@@ -238,9 +236,9 @@ static int load_keys(struct kv_node *n, struct msg *m)
 			       "yet: write a token from `paxfs access grant` into it", n->dir.path);
 	if (is_closed(n) && !has_cluster_key(n) && !g->token.secret && (lost || !err))
 		return msg_set(m, ERR_IDENTITY,
-			       "the store is closed, and %s/" KEY " does not hold its key: restore that "
+			       "the store is closed, and %s/%s does not hold its key: restore that "
 			       "file, or " KV_ADVICE_TOKEN,
-			       n->dir.path);
+			       n->dir.path, DATADIR_KEY);
 	if (err)
 		g->keys = (struct kv_keyfile){.key = net_secret_random()};
 	if (lost)
@@ -257,13 +255,13 @@ static int load_owner(struct kv_node *n, uint32_t *owner, struct msg *m)
 {
 	struct buf b = BUF_INIT;
 	struct dec d;
-	int err = datadir_read(&n->dir, OWNER, &b, m);
+	int err = datadir_read(&n->dir, DATADIR_OWNER, &b, m);
 
 	if (!err) {
 		dec_init(&d, buf_slice(&b));
 		*owner = dec_u32(&d);
 		if (dec_end(&d) != 0)
-			err = msg_set(m, ERR_CORRUPT, "%s/" OWNER ": malformed", n->dir.path);
+			err = datadir_malformed(&n->dir, DATADIR_OWNER, m);
 	}
 	buf_release(&b);
 	return err == ERR_NOT_FOUND || n->cfg.has_owner ? 0 : err;
@@ -276,7 +274,7 @@ static void save_owner(struct kv_node *n)
 
 	enc_u64(&b, n->gate.owner);
 	buf_must(&b);
-	if (kv__dir_write(n, OWNER, buf_slice(&b), &m) != 0)
+	if (kv__dir_write(n, DATADIR_OWNER, buf_slice(&b), &m) != 0)
 		log_warn("%s", m.text);
 	buf_release(&b);
 }

@@ -8,7 +8,7 @@
 #include "base/u64.h"
 #include "kv/node/node_internal.h"
 
-#define HALT "rescue" /* file of the data directory: the last kv_halt, and the salvaged groups */
+/* DATADIR_RESCUE: the last kv_halt, and the salvaged groups */
 
 /* ---- halting ---- */
 
@@ -28,7 +28,7 @@ static int store_halt(struct kv_node *n, const struct kv_halt *h)
 	kv_salvaged_encode(&b, &n->rescue.salvaged);
 	buf_must(&b);
 	if (!err)
-		err = kv__dir_write(n, HALT, buf_slice(&b), &m);
+		err = kv__dir_write(n, DATADIR_RESCUE, buf_slice(&b), &m);
 	if (err)
 		log_error("%s", m.text);
 	buf_release(&b);
@@ -70,14 +70,14 @@ int kv__rescue_load(struct kv_node *n, struct msg *m)
 {
 	struct buf b = BUF_INIT;
 	struct dec d;
-	int err = datadir_read(&n->dir, HALT, &b, m);
+	int err = datadir_read(&n->dir, DATADIR_RESCUE, &b, m);
 
 	if (!err) {
 		dec_init(&d, buf_slice(&b));
 		kv_halt_decode(&d, &n->rescue.halt);
 		kv_salvaged_decode(&d, &n->rescue.salvaged);
 		if (dec_end(&d) != 0)
-			err = msg_set(m, ERR_CORRUPT, "%s/" HALT ": malformed", n->dir.path);
+			err = datadir_malformed(&n->dir, DATADIR_RESCUE, m);
 	}
 	buf_release(&b);
 	if (!err)

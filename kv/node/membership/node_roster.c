@@ -9,8 +9,6 @@
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_epoch.h"
 
-#define ROSTER "roster"
-
 bool kv__is_marked(const struct kv_node *n)
 {
 	return n->roster.version > KV_ROSTER_BORN;
@@ -179,10 +177,10 @@ void kv__roster_offer(struct kv_node *n, struct slice bytes)
 int kv__roster_load(struct kv_node *n, struct msg *m)
 {
 	struct buf b = BUF_INIT;
-	int err = datadir_read(&n->dir, ROSTER, &b, m);
+	int err = datadir_read(&n->dir, DATADIR_ROSTER, &b, m);
 
 	if (!err && (err = take(n, buf_slice(&b), m)) != 0)
-		msg_wrap(m, err, "%s/" ROSTER, n->dir.path);
+		msg_wrap(m, err, "%s/%s", n->dir.path, DATADIR_ROSTER);
 	n->membership.roster_saved = n->roster.version;
 	n->membership.groups_saved = n->roster.group_count;
 	buf_release(&b);
@@ -206,7 +204,7 @@ int kv__roster_load_meta(struct kv_node *n, struct msg *m)
 
 int kv__roster_write_first(struct kv_node *n, struct slice bytes, struct msg *m)
 {
-	return kv__dir_write(n, ROSTER, bytes, m);
+	return kv__dir_write(n, DATADIR_ROSTER, bytes, m);
 }
 
 static void saved(void *ctx, int err)
@@ -231,7 +229,7 @@ void kv__roster_save(struct kv_node *n)
 	FAILPOINT(roster_unsaved);
 	n->membership.roster_saving = n->roster.version;
 	n->membership.groups_saving = n->roster.group_count;
-	kv__file_write(n, ROSTER, buf_slice(&n->roster_bytes), saved, n);
+	kv__file_write(n, DATADIR_ROSTER, buf_slice(&n->roster_bytes), saved, n);
 }
 
 static void encode_view(const struct kv_node *n, bool with_passes, bool with_shape, struct buf *out)

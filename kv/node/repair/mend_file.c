@@ -3,8 +3,6 @@
 #include "kv/engine/engine_mend.h"
 #include "kv/node/node_internal.h"
 
-#define BAD_KEYS "bad-keys"
-
 static void written(void *ctx, int err)
 {
 	struct kv_node *n = ctx;
@@ -35,7 +33,7 @@ void kv__bad_keys_save(struct kv_node *n)
 	buf_must(&b);
 	if (b.len > 0 || n->repair.has_keys) {
 		n->repair.keys_writing++;
-		kv__file_write(n, BAD_KEYS, buf_slice(&b), written, n);
+		kv__file_write(n, DATADIR_BAD_KEYS, buf_slice(&b), written, n);
 	}
 	n->repair.has_keys = b.len > 0;
 	buf_release(&b);
@@ -47,7 +45,7 @@ void kv__bad_keys_load(struct kv_node *n)
 	struct msg m;
 	struct dec d;
 
-	if (n->group_count == 0 || datadir_read(&n->dir, BAD_KEYS, &b, &m) != 0)
+	if (n->group_count == 0 || datadir_read(&n->dir, DATADIR_BAD_KEYS, &b, &m) != 0)
 		buf_reset(&b);
 	n->repair.has_keys = b.len > 0;
 	n->repair.dirty |= b.len > 0;

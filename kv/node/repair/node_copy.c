@@ -6,7 +6,7 @@
 #include "kv/engine/engine_tally.h"
 #include "kv/node/node_internal.h"
 
-#define KEPT "kept" /* {group | its dispute}*; a node that never saw a dispute has no such file */
+/* DATADIR_KEPT: {group | its dispute}*; a node that never saw a dispute has no such file */
 
 /* ---- facts ---- */
 
@@ -101,7 +101,7 @@ static void save(struct kv_node *n)
 	buf_must(&b);
 	crc = crc32c(0, b.data, b.len);
 	if (crc != x->saved_crc)
-		kv__file_write(n, KEPT, buf_slice(&b), written, x);
+		kv__file_write(n, DATADIR_KEPT, buf_slice(&b), written, x);
 	x->saved_crc = crc;
 	buf_release(&b);
 }
@@ -111,7 +111,7 @@ void kv__copies_load(struct kv_node *n)
 	struct buf b = BUF_INIT;
 	struct msg m;
 	struct dec d;
-	int err = datadir_read(&n->dir, KEPT, &b, &m);
+	int err = datadir_read(&n->dir, DATADIR_KEPT, &b, &m);
 
 	CHECK(n->group_count > 0);
 	CHECK(!n->list[0]->replica); /* its notes would be overwritten */
@@ -119,15 +119,15 @@ void kv__copies_load(struct kv_node *n)
 	for (dec_init(&d, buf_slice(&b)); !err && dec_rest(&d).len > 0; err = d.err)
 		dispute_decode(&d, &n->list[dec_u64_max(&d, n->group_count - 1)]->repair.copy.dispute);
 	if (err && err != ERR_NOT_FOUND)
-		log_error("cannot read %s/" KEPT ": run `paxfs scrub --wait`, to find the copies "
+		log_error("cannot read %s/%s: run `paxfs scrub --wait`, to find the copies "
 			  "that differ again",
-			  n->dir.path);
+			  n->dir.path, DATADIR_KEPT);
 	buf_release(&b);
 }
 
 bool kv__copies_may_be_kept(const struct kv_node *n)
 {
-	return datadir_has(&n->dir, KEPT) || datadir_has(&n->dir, "forked");
+	return datadir_has(&n->dir, DATADIR_KEPT) || datadir_has(&n->dir, DATADIR_FORKED);
 }
 
 /* The file `forked` begins with a number, and then lists the groups. */
@@ -136,7 +136,7 @@ bool kv_node_dir_keeps_copy(const struct datadir *dir)
 	struct buf b = BUF_INIT;
 	struct dispute dispute = {0};
 	struct dec d;
-	int err = datadir_read(dir, "forked", &b, NULL);
+	int err = datadir_read(dir, DATADIR_FORKED, &b, NULL);
 	bool keeps = err && err != ERR_NOT_FOUND;
 
 	if (!err) {
@@ -144,7 +144,7 @@ bool kv_node_dir_keeps_copy(const struct datadir *dir)
 		(void)dec_u64(&d);
 		keeps = d.err || dec_rest(&d).len > 0;
 	}
-	err = datadir_read(dir, KEPT, &b, NULL);
+	err = datadir_read(dir, DATADIR_KEPT, &b, NULL);
 	for (dec_init(&d, buf_slice(&b)); !err && dec_rest(&d).len > 0; err = d.err) {
 		(void)dec_u64(&d);
 		dispute_decode(&d, &dispute);

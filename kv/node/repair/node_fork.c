@@ -5,7 +5,7 @@
 #include "base/logger.h"
 #include "kv/node/node_internal.h"
 
-#define FORKED "forked" /* cluster number | {a forked group | count | its rivals}* */
+/* DATADIR_FORKED: cluster number | {a forked group | count | its rivals}* */
 
 #define COMPARE_NS_MAX (8 * NS_PER_S) /* the longest pause between questions to a source */
 
@@ -37,8 +37,10 @@ static void enter(struct node_group *g)
 
 	kv_replica_set_side(g->replica, sides[f->stage], fork_keeps(f) ? UINT64_MAX : f->floor);
 	if (f->stage == FORK_KEPT) {
-		log_error("group=%u: FORKED: this copy has another history than other members. It has "
-			  "stopped, and is kept: see `paxfs health`", g->id);
+		log_error("group=%u: DATADIR_FORKED: this copy has another history than other "
+			  "members. It has "
+			  "stopped, and is kept: see `paxfs health`",
+			  g->id);
 		kv__fetch_cancel(g);
 		(void)kv__source_close(g);
 	} else if (f->stage == FORK_NONE) {
@@ -195,7 +197,7 @@ static void save(struct kv_node *n)
 	}
 	buf_must(&b);
 	n->forks.unsaved = false;
-	kv__file_write(n, FORKED, buf_slice(&b), saved, &n->forks);
+	kv__file_write(n, DATADIR_FORKED, buf_slice(&b), saved, &n->forks);
 	buf_release(&b);
 }
 
@@ -203,7 +205,7 @@ int kv__forks_load(struct kv_node *n, struct msg *m)
 {
 	struct buf b = BUF_INIT;
 	struct dec d;
-	int err = datadir_read(&n->dir, FORKED, &b, m);
+	int err = datadir_read(&n->dir, DATADIR_FORKED, &b, m);
 
 	dec_init(&d, buf_slice(&b));
 	n->forks.number = err ? KV_CLUSTER_NUMBER(n->roster.version) : dec_u64(&d);
@@ -218,7 +220,7 @@ int kv__forks_load(struct kv_node *n, struct msg *m)
 		enter(g);
 	}
 	if (!err && d.err)
-		err = msg_set(m, ERR_CORRUPT, "%s/" FORKED ": malformed", n->dir.path);
+		err = datadir_malformed(&n->dir, DATADIR_FORKED, m);
 	buf_release(&b);
 	return err == ERR_NOT_FOUND ? 0 : err;
 }

@@ -2,7 +2,7 @@
 #include "kv/node/node_internal.h"
 #include "txn/machine/tsm.h"
 
-#define LOST_KEYS "lost-keys" /* {group | its keys}* */
+/* DATADIR_LOST_KEYS: {group | its keys}* */
 
 #define LIST_SIZE_MAX (256u << 10) /* bytes of keys, of a group or in an answer */
 
@@ -59,7 +59,7 @@ static void save(struct kv_node *n)
 	}
 	buf_must(&b);
 	n->scrub.lost_unsaved = false;
-	kv__file_write(n, LOST_KEYS, buf_slice(&b), written, n);
+	kv__file_write(n, DATADIR_LOST_KEYS, buf_slice(&b), written, n);
 	buf_release(&b);
 }
 
@@ -85,7 +85,7 @@ void kv__lost_blocks_load(struct kv_node *n)
 	struct msg m;
 	struct dec d;
 
-	if (n->group_count == 0 || datadir_read(&n->dir, LOST_KEYS, &b, &m) != 0)
+	if (n->group_count == 0 || datadir_read(&n->dir, DATADIR_LOST_KEYS, &b, &m) != 0)
 		buf_reset(&b);
 	for (dec_init(&d, buf_slice(&b)); !d.err && dec_rest(&d).len > 0;) {
 		struct buf *keys = &n->list[dec_u64_max(&d, n->group_count - 1)]->scrub.lost;

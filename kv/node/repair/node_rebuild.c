@@ -16,12 +16,9 @@
 #include "base/u64.h"
 #include "kv/node/node_internal.h"
 
-#define ENGINE	  "engine"
-#define NEW	  "engine.new"
-#define ASIDE	  "engine.damaged" /* old engines, until all groups are repaired */
-#define PROTECTED ASIDE "/BLOCKS"  /* they may refer to the block files below this number */
-/* A byte for each group: 1 if a peer has shown a whole copy. Then 1 if it is this node's turn. */
-#define BROKEN	  "engine/BROKEN"
+/* DATADIR_ENGINE_ASIDE has old engines, until all groups are repaired. They may refer to the block
+ * files below the number in DATADIR_ENGINE_BLOCKS. DATADIR_ENGINE_BROKEN has a byte for each group:
+ * 1 if a peer has shown a whole copy. Then 1 if it is this node's turn. */
 #define RECENT_NS (600 * NS_PER_S) /* for so long, those count */
 #define REPORT_NS (500 * NS_PER_MS) /* and so long a peer's report */
 
@@ -60,16 +57,16 @@ static int note_protected(struct kv_node *n, struct msg *m)
 	uint32_t limit = n->cells.store ? cell_file_limit(n->cells.store) : 0;
 	uint8_t bytes[4];
 
-	(void)mkdirat(n->dir.fd, ASIDE, 0700); /* else the write says why */
+	(void)mkdirat(n->dir.fd, DATADIR_ENGINE_ASIDE, 0700); /* else the write says why */
 	le32_put(bytes, limit);
-	return kv__dir_write(n, PROTECTED, slice_of(bytes, sizeof(bytes)), m);
+	return kv__dir_write(n, DATADIR_ENGINE_BLOCKS, slice_of(bytes, sizeof(bytes)), m);
 }
 
 static void protect_cells(struct kv_node *n)
 {
 	struct buf b = BUF_INIT;
 	struct msg m;
-	bool is_noted = datadir_read(&n->dir, PROTECTED, &b, &m) == 0 && b.len == 4;
+	bool is_noted = datadir_read(&n->dir, DATADIR_ENGINE_BLOCKS, &b, &m) == 0 && b.len == 4;
 
 	cell_protect(n->cells.store, is_noted ? le32_get(b.data) : cell_file_limit(n->cells.store));
 	buf_release(&b);
@@ -81,12 +78,13 @@ static int swap(struct kv_node *n, struct msg *m)
 	char name[64];
 	int err;
 
-	snprintf(name, sizeof(name), ASIDE "/%llu", (unsigned long long)env_wall_ns(n->env));
+	snprintf(name, sizeof(name), "%s/%llu", DATADIR_ENGINE_ASIDE,
+		 (unsigned long long)env_wall_ns(n->env));
 	err = note_protected(n, m);
 	if (!err)
-		err = move(n, ENGINE, name, m);
+		err = move(n, DATADIR_ENGINE, name, m);
 	if (!err)
-		err = move(n, NEW, ENGINE, m);
+		err = move(n, DATADIR_ENGINE_NEW, DATADIR_ENGINE, m);
 	if (!err)
 		log_warn("rebuilt the engine; the old one stays in %s/%s until all is repaired",
 			 n->dir.path, name);
@@ -110,7 +108,7 @@ static void restart(struct kv_node *n, bool has_turn)
 
 	for (uint32_t i = 0; i < GROUPS_MAX; i++)
 		copied[i] = was_copied(n, i);
-	if (kv__dir_write(n, BROKEN, slice_of(copied, sizeof(copied)), &m) != 0)
+	if (kv__dir_write(n, DATADIR_ENGINE_BROKEN, slice_of(copied, sizeof(copied)), &m) != 0)
 		log_error("%s", m.text);
 	else if (n->cfg.restart)
 		n->cfg.restart(n->cfg.ctx);
@@ -197,19 +195,19 @@ static int check_space(struct kv_node *n, uint64_t coming, struct msg *m)
 		       (unsigned long long)(need >> 20));
 }
 
-/* Fills NEW, from the old engine if that is open. */
+/* Fills DATADIR_ENGINE_NEW, from the old engine if that is open. */
 static int build(struct kv_node *n, struct msg *m)
 {
 	struct engine *fresh = NULL;
 	int err = n->engine ? check_space(n, 0, m) : 0;
 
 	if (!err)
-		err = open_at(n, NEW, (struct engine_config){0}, &fresh, m);
+		err = open_at(n, DATADIR_ENGINE_NEW, (struct engine_config){0}, &fresh, m);
 	if (!err && n->engine)
 		err = copy_groups(n, fresh, m);
 	engine_close(fresh);
 	if (err)
-		remove_tree(n, NEW);
+		remove_tree(n, DATADIR_ENGINE_NEW);
 	return err;
 }
 
@@ -221,9 +219,9 @@ static bool load_broken(struct kv_node *n)
 	struct stat st;
 	struct msg m;
 
-	if (fstatat(n->dir.fd, BROKEN, &st, 0) == 0 &&
+	if (fstatat(n->dir.fd, DATADIR_ENGINE_BROKEN, &st, 0) == 0 &&
 	    env_wall_ns(n->env) - (uint64_t)st.st_mtime * NS_PER_S < RECENT_NS &&
-	    datadir_read(&n->dir, BROKEN, &b, &m) == 0 && b.len == GROUPS_MAX + 1) {
+	    datadir_read(&n->dir, DATADIR_ENGINE_BROKEN, &b, &m) == 0 && b.len == GROUPS_MAX + 1) {
 		for (uint32_t i = 0; i < n->roster.group_count; i++)
 			n->repair.copied_ns[i] = b.data[i] && !kv__is_only_copy(n, i);
 		has_turn = b.data[GROUPS_MAX];
@@ -238,13 +236,14 @@ static int rebuild(struct kv_node *n, struct engine_config ec, struct msg *m)
 	int err;
 
 	ec.no_compaction = true;
-	err = open_at(n, ENGINE, ec, &n->engine, m);
+	err = open_at(n, DATADIR_ENGINE, ec, &n->engine, m);
 	for (uint32_t i = 0; err && i < n->roster.group_count; i++)
 		if (err != ERR_CORRUPT || kv__is_only_copy(n, i))
 			return err;
 	if (err)
 		log_error("%s", m->text);
-	remove_tree(n, NEW); /* an interrupted rebuild holds the space that the next one needs */
+	remove_tree(n, DATADIR_ENGINE_NEW); /* an interrupted rebuild holds the space that the next
+					       one needs */
 	if (!load_broken(n) && n->engine && n->cfg.restart) {
 		log_warn("the engine runs without compaction until the other nodes can spare this one");
 		n->repair.broken = n->repair.rebuild_due = true;
@@ -274,20 +273,20 @@ int kv__engine_open(struct kv_node *n, struct msg *m)
 				      .broken = on_broken,
 				      .reopen = on_reopen,
 				      .ctx = n};
-	bool broken = n->has_layout && datadir_has(&n->dir, BROKEN);
+	bool broken = n->has_layout && datadir_has(&n->dir, DATADIR_ENGINE_BROKEN);
 	int err = 0;
 
-	if (datadir_has(&n->dir, NEW) && !datadir_has(&n->dir, ENGINE))
-		err = move(n, NEW, ENGINE, m);
-	if (!err && !datadir_has(&n->dir, ENGINE) && kv__cells_stats(n).files > 0)
+	if (datadir_has(&n->dir, DATADIR_ENGINE_NEW) && !datadir_has(&n->dir, DATADIR_ENGINE))
+		err = move(n, DATADIR_ENGINE_NEW, DATADIR_ENGINE, m);
+	if (!err && !datadir_has(&n->dir, DATADIR_ENGINE) && kv__cells_stats(n).files > 0)
 		err = note_protected(n, m); /* the operator may bring that engine back */
 	if (!err && !broken)
-		err = open_at(n, ENGINE, usual, &n->engine, m);
+		err = open_at(n, DATADIR_ENGINE, usual, &n->engine, m);
 	if (broken || (err == ERR_CORRUPT && n->has_layout))
 		err = rebuild(n, ec, m);
 	if (!err && !n->engine)
-		err = open_at(n, ENGINE, usual, &n->engine, m);
-	n->repair.has_aside = datadir_has(&n->dir, ASIDE);
+		err = open_at(n, DATADIR_ENGINE, usual, &n->engine, m);
+	n->repair.has_aside = datadir_has(&n->dir, DATADIR_ENGINE_ASIDE);
 	if (n->repair.has_aside && n->cells.store)
 		protect_cells(n);
 	return err;
@@ -398,7 +397,7 @@ static void remove_aside(struct work_item *w)
 {
 	struct kv_node *n = container_of(w, struct removal, work)->node;
 
-	remove_tree(n, ASIDE);
+	remove_tree(n, DATADIR_ENGINE_ASIDE);
 	if (n->cells.store)
 		cell_protect(n->cells.store, 0);
 }
@@ -412,7 +411,7 @@ static void aside_removed(struct work_item *w)
 /* The operator has removed it, for the sake of its space. */
 static bool is_aside_gone(const struct kv_node *n)
 {
-	return faccessat(n->dir.fd, ASIDE, F_OK, 0) != 0 && errno == ENOENT;
+	return faccessat(n->dir.fd, DATADIR_ENGINE_ASIDE, F_OK, 0) != 0 && errno == ENOENT;
 }
 
 /* One other copy is too few: it may have damage that nobody has read yet. */

@@ -7,7 +7,7 @@
 #include "kv/engine/engine_mend.h"
 #include "kv/node/node_internal.h"
 
-#define DAMAGED "damaged" /* by group: enum kv_damage, and why */
+/* DATADIR_DAMAGED has for each group an enum kv_damage, and why */
 
 static const struct kv_roster_group *listed(const struct node_group *g)
 {
@@ -64,7 +64,7 @@ static void write_note(struct kv_node *n)
 	buf_must(&b);
 	n->repair.dirty = false;
 	n->repair.writing = true;
-	kv__file_write(n, DAMAGED, buf_slice(&b), written, n);
+	kv__file_write(n, DATADIR_DAMAGED, buf_slice(&b), written, n);
 	buf_release(&b);
 }
 
@@ -101,7 +101,7 @@ int kv__repair_load(struct kv_node *n, struct msg *m)
 	struct kv_time t = kv__now(n);
 	struct buf b = BUF_INIT;
 	struct dec d;
-	int err = datadir_read(&n->dir, DAMAGED, &b, m);
+	int err = datadir_read(&n->dir, DATADIR_DAMAGED, &b, m);
 
 	dec_init(&d, buf_slice(&b));
 	for (uint32_t i = 0; !err && i < n->group_count && kv__file_has(n, &d, i); i++) {
@@ -121,7 +121,7 @@ int kv__repair_load(struct kv_node *n, struct msg *m)
 			kv_replica_damaged(n->list[i]->replica, why, &t);
 	}
 	if (!err && dec_end(&d) != 0)
-		err = msg_set(m, ERR_CORRUPT, "%s/" DAMAGED ": malformed", n->dir.path);
+		err = datadir_malformed(&n->dir, DATADIR_DAMAGED, m);
 	buf_release(&b);
 	for (uint32_t i = 0; i < n->group_count; i++)
 		if (n->repair.unreadable[i] && n->groups[i])
@@ -147,8 +147,8 @@ int kv__repair_start(struct node_group *g, const struct kv_time *t)
 		return kv_replica_start(g->replica, t);
 	if (kv__is_only_copy(g->node, g->id) && !kv_apply_failed(g->apply))
 		log_error("group=%u: the only copy has damaged blocks in its log. To give up just "
-			  "these, run `touch %s/" KV_SALVAGE_FILE "` and restart the node",
-			  g->id, g->node->dir.path);
+			  "these, run `touch %s/%s` and restart the node",
+			  g->id, g->node->dir.path, DATADIR_SALVAGE);
 	memcpy(e.members, r->members.ids, sizeof(e.members));
 	g->node->groups[g->id] = kv_replica_start_lost(g->replica, &e, g->installed, t) ? g : NULL;
 	g->membership.has_rubbish = kv_apply_failed(g->apply) || kv_apply_epoch(g->apply, &e);

@@ -9,7 +9,7 @@
 
 void kv__stale_blocks_load(struct kv_node *n)
 {
-	if (!n->cells.disk || !datadir_has(&n->dir, BLOCK_DIR_STALE))
+	if (!n->cells.disk || !datadir_has(&n->dir, DATADIR_BLOCKS_STALE))
 		return;
 	n->scrub.stale_ns = env_wall_ns(n->env);
 	log_warn("the --blocks disk has missed a start, and may be an old copy: asking for a scrub");
@@ -62,6 +62,6 @@ void kv__stale_blocks_tend(struct kv_node *n)
 	if (waits)
 		return;
 	n->scrub.stale_ns = 0;
-	(void)unlinkat(n->dir.fd, BLOCK_DIR_STALE, 0); /* else the next start scrubs again */
+	(void)unlinkat(n->dir.fd, DATADIR_BLOCKS_STALE, 0); /* else the next start scrubs again */
 	log_info("a scrub has checked the --blocks disk: see `paxfs scrub --status`");
 }

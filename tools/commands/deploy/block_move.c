@@ -17,7 +17,6 @@
 
 #define PART  ".part"
 #define MOVED ".moved"
-#define ASIDE BLOCK_DIR_LINK MOVED
 
 static int cannot(const char *what, const char *path, struct msg *m)
 {
@@ -76,7 +75,7 @@ static int copy_file(const char *source, int part, const char *name, uint64_t *b
 
 static int is_of_node(const struct dirent *e)
 {
-	return e->d_name[0] != '.' && strcmp(e->d_name, "lost+found") != 0;
+	return e->d_name[0] != '.' && strcmp(e->d_name, DATADIR_LOST_FOUND) != 0;
 }
 
 static int copy_files(const char *source, int part, uint64_t *bytes, struct msg *m)
@@ -120,7 +119,7 @@ static int copy_directory(const char *source, const char *target, uint64_t *byte
 
 static int switch_link(const struct datadir *data, const char *target, struct msg *m)
 {
-	if (renameat2(data->fd, ASIDE, data->fd, BLOCK_DIR_LINK, RENAME_EXCHANGE) != 0 ||
+	if (renameat2(data->fd, DATADIR_BLOCKS_MOVED, data->fd, DATADIR_BLOCKS, RENAME_EXCHANGE) != 0 ||
 	    fsync(data->fd) != 0)
 		return cannot("link to", target, m);
 	return 0;
@@ -131,8 +130,8 @@ static char *set_aside(const struct datadir *data, const char *source)
 {
 	char *moved;
 
-	if (unlinkat(data->fd, ASIDE, 0) != 0)
-		return datadir_path(data, ASIDE);
+	if (unlinkat(data->fd, DATADIR_BLOCKS_MOVED, 0) != 0)
+		return datadir_path(data, DATADIR_BLOCKS_MOVED);
 	moved = mem_must_printf("%s" MOVED, source);
 	if (rename(source, moved) != 0)
 		moved[strlen(source)] = '\0';
@@ -142,12 +141,12 @@ static char *set_aside(const struct datadir *data, const char *source)
 /* The new link shows that @target is a copy, which the node has not used since. */
 static void reopen_copy(const struct datadir *data, const char *target)
 {
-	char *linked = block_dir_of_link(data->fd, ASIDE);
+	char *linked = block_dir_of_link(data->fd, DATADIR_BLOCKS_MOVED);
 	char *part = mem_must_printf("%s" PART, target);
 	struct stat own, copy;
 
 	if (linked && strcmp(linked, target) == 0 && stat(target, &copy) == 0 &&
-	    fstatat(data->fd, BLOCK_DIR_LINK, &own, 0) == 0 &&
+	    fstatat(data->fd, DATADIR_BLOCKS, &own, 0) == 0 &&
 	    (own.st_dev != copy.st_dev || own.st_ino != copy.st_ino))
 		(void)rename(target, part); /* else check_way() refuses */
 	mem_free(part);
@@ -161,24 +160,24 @@ static int check_way(const struct datadir *data, const char *target, struct msg 
 	if (datadir_has(data, target))
 		return msg_set(m, ERR_EXISTS, "%s has other block files of this node: rename it",
 			       target);
-	if (unlinkat(data->fd, ASIDE, 0) != 0 && errno != ENOENT)
-		return msg_set(m, ERR_EXISTS, "%s/" ASIDE " is left from an earlier move: rename it",
-			       data->path);
+	if (unlinkat(data->fd, DATADIR_BLOCKS_MOVED, 0) != 0 && errno != ENOENT)
+		return msg_set(m, ERR_EXISTS, "%s/%s is left from an earlier move: rename it",
+			       data->path, DATADIR_BLOCKS_MOVED);
 	if (fstat(data->fd, &own) != 0 ||
-	    fstatat(data->fd, BLOCK_DIR_LINK, &blocks, AT_SYMLINK_NOFOLLOW) != 0)
+	    fstatat(data->fd, DATADIR_BLOCKS, &blocks, AT_SYMLINK_NOFOLLOW) != 0)
 		return cannot("inspect", data->path, m);
 	if (S_ISDIR(blocks.st_mode) && blocks.st_dev != own.st_dev)
 		return msg_set(m, ERR_INVAL,
-			       "%s/" BLOCK_DIR_LINK " is a mount point: mount that disk elsewhere, "
+			       "%s/%s is a mount point: mount that disk elsewhere, "
 			       "and link to it",
-			       data->path);
+			       data->path, DATADIR_BLOCKS);
 	return 0;
 }
 
 static int move_to(const struct datadir *data, const char *target, struct block_move *out,
 		   struct msg *m)
 {
-	char *link = datadir_path(data, BLOCK_DIR_LINK), source[PATH_MAX];
+	char *link = datadir_path(data, DATADIR_BLOCKS), source[PATH_MAX];
 	int err;
 
 	(void)mkdir(link, 0700); /* the node may have stored no block yet */
@@ -188,7 +187,7 @@ static int move_to(const struct datadir *data, const char *target, struct block_
 		return err;
 	reopen_copy(data, target);
 	err = check_way(data, target, m);
-	if (!err && (symlinkat(target, data->fd, ASIDE) != 0 || fsync(data->fd) != 0))
+	if (!err && (symlinkat(target, data->fd, DATADIR_BLOCKS_MOVED) != 0 || fsync(data->fd) != 0))
 		err = cannot("link to", target, m);
 	if (!err)
 		err = copy_directory(source, target, &out->bytes, m);

@@ -207,7 +207,7 @@ static int check_nested(const struct node_service *outer)
 /* A failure only makes the next run ask for --force. */
 static void note_departure(int dir)
 {
-	int fd = openat(dir, NODE_DATA_LEFT, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
+	int fd = openat(dir, DATADIR_LEFT, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
 
 	if (fd < 0)
 		return;
@@ -220,10 +220,10 @@ static void note_departure(int dir)
 static int delete_blocks(const struct leave *l, int dir, uid_t uid)
 {
 	struct msg m = {""};
-	int err = node_data_delete_blocks(dir, BLOCK_DIR_OLD_LINK, uid, &m);
+	int err = node_data_delete_blocks(dir, DATADIR_REPLACED_BLOCKS, uid, &m);
 
 	if (!err || err == ERR_NOT_FOUND)
-		err = node_data_delete_blocks(dir, BLOCK_DIR_LINK, uid, &m);
+		err = node_data_delete_blocks(dir, DATADIR_BLOCKS, uid, &m);
 	if (!err)
 		return CLI_OK;
 	if (l->forced || err == ERR_STALE)
@@ -237,7 +237,8 @@ static int delete_data(const struct leave *l, int dir)
 	const struct passwd *user = getpwnam(NODE_SERVICE_USER);
 	char path[] = ".";
 	const struct datadir data = {.path = path, .fd = dir};
-	int lock = openat(dir, "LOCK", O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC), rc = CLI_OK;
+	int lock = openat(dir, DATADIR_LOCK, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+	int rc = CLI_OK;
 
 	if (lock >= 0 && flock(lock, LOCK_EX | LOCK_NB) != 0) {
 		rc = cli_error(CLI_FAILED,
@@ -262,7 +263,7 @@ static int delete_data(const struct leave *l, int dir)
 
 static int finish_deletion(const char *path, int dir)
 {
-	(void)unlinkat(dir, NODE_DATA_LEFT, 0);
+	(void)unlinkat(dir, DATADIR_LEFT, 0);
 	if (!node_data_is_blank(path))
 		return cli_error(CLI_FAILED, "%s still has files, which the node may not have made",
 				 path);
@@ -311,7 +312,7 @@ static int leave_machine(const struct leave *l, int dir)
 	if (l->deletes)
 		return finish_deletion(n->dir, dir);
 	fprintf(stderr, "kept %s, which may hold files and the cluster's key\n", n->dir);
-	if (service_has_file(n->dir, NODE_DATA_LEFT))
+	if (service_has_file(n->dir, DATADIR_LEFT))
 		fprintf(stderr, "`paxfs leave --data %s --delete-data` deletes them\n", n->dir);
 	else if (l->data.id)
 		fprintf(stderr,
@@ -326,7 +327,7 @@ static int leave_machine(const struct leave *l, int dir)
 static int find_node(struct leave *l)
 {
 	if (l->dir && !node_service_of_dir(l->dir, &l->service) &&
-	    service_has_file(l->dir, NODE_DATA_LEFT) && realpath(l->dir, l->service.dir))
+	    service_has_file(l->dir, DATADIR_LEFT) && realpath(l->dir, l->service.dir))
 		return CLI_OK;
 	return node_service_choose("leave", l->dir, &l->service);
 }
@@ -345,7 +346,7 @@ static int run(struct leave *l)
 	(void)keyring_open("", &l->keys, NULL);
 	if (!node_data_is_blank(l->service.dir)) /* else its disk may only be unmounted */
 		dir = open(l->service.dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (!service_has_file(l->service.dir, NODE_DATA_LEFT))
+	if (!service_has_file(l->service.dir, DATADIR_LEFT))
 		rc = leave_store(l);
 	if (rc == CLI_OK)
 		rc = leave_machine(l, dir);

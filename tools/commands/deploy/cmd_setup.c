@@ -97,7 +97,7 @@ static bool has_service(unsigned port, struct node_service *out)
 
 static int keep_service(struct setup *s, const struct node_service *old)
 {
-	bool is_lost = !service_has_file(old->dir, "node");
+	bool is_lost = !service_has_file(old->dir, DATADIR_NODE);
 
 	if (s->blocks && strcmp(s->node.blocks, old->blocks) != 0)
 		return cli_error(CLI_FAILED,
@@ -213,7 +213,7 @@ static int take_directory(const struct setup *s, const char *path, struct taken_
 /* An interrupted run may have made the link. The node's user could change it, so root must name it. */
 static int check_one_disk(const struct setup *s)
 {
-	char *linked = block_dir_of_link(s->data_dir.fd, BLOCK_DIR_LINK);
+	char *linked = block_dir_of_link(s->data_dir.fd, DATADIR_BLOCKS);
 	int rc = CLI_OK;
 
 	if (linked && !service_has_file(s->node.drop_ins, NODE_SERVICE_DROP_IN))
@@ -257,7 +257,7 @@ static int check_store(const struct setup *s)
 			      "%s belongs to another store than the token, or one of them is older "
 			      "than `paxfs access rotate`",
 			      s->node.dir);
-	if (!err && !s->token_file && !service_has_file(s->node.dir, "node") &&
+	if (!err && !s->token_file && !service_has_file(s->node.dir, DATADIR_NODE) &&
 	    pins_at(&k->pins, s->node.address, &(struct net_public){{0}}))
 		err = msg_set(
 			&m, ERR_EXISTS,
@@ -287,7 +287,7 @@ static int try_key(struct cli_session *session, void *ctx)
 /* A node that has been a member would start, and ignore the token. */
 static int check_membership(struct setup *s)
 {
-	char *key = mem_must_printf("%s/key", s->node.dir);
+	char *key = mem_must_printf("%s/%s", s->node.dir, DATADIR_KEY);
 	struct cli_client_options o = {
 		.endpoints = s->token.endpoints, .key_file = key, .timeout_ns = 5 * NS_PER_S};
 	int rc = cli_run(&o, CLI_NO_CLIENT, try_key, s);
@@ -338,7 +338,7 @@ static bool may_own_token(const struct setup *s)
 /* For a directory that this run has found blank. Nobody has a token of a new store yet. */
 static void give_back_directory(const struct setup *s)
 {
-	if (s->token_file && service_has_file(s->node.dir, "node") && may_own_token(s)) {
+	if (s->token_file && service_has_file(s->node.dir, DATADIR_NODE) && may_own_token(s)) {
 		fprintf(stderr, "kept %s: the store may have bound the token to its key\n",
 			s->node.dir);
 		return;
@@ -347,7 +347,7 @@ static void give_back_directory(const struct setup *s)
 		(void)service_ctl("stop", s->node.unit);
 	if (!s->token_file)
 		unpin(s);
-	(void)node_data_delete_blocks(s->data_dir.fd, BLOCK_DIR_LINK, s->uid, NULL);
+	(void)node_data_delete_blocks(s->data_dir.fd, DATADIR_BLOCKS, s->uid, NULL);
 	if (s->blocks_dir.was_blank)
 		restore_directory(s, s->node.blocks, &s->blocks_dir);
 	restore_directory(s, s->node.dir, &s->data_dir);
@@ -385,7 +385,7 @@ static bool await_node(const struct setup *s, pid_t pid, int ready)
 		if (waitid(P_PID, (id_t)pid, &end, WEXITED | WNOHANG | WNOWAIT) != 0 || end.si_pid)
 			return false;
 		if (lseek(ready, 0, SEEK_CUR) > 0 &&
-		    (!s->token_file || service_has_file(s->node.dir, "cluster")))
+		    (!s->token_file || service_has_file(s->node.dir, DATADIR_CLUSTER)))
 			return true;
 		(void)poll(NULL, 0, LOOK_MS);
 	}
@@ -487,23 +487,23 @@ static int install(struct setup *s)
 	if (rc == CLI_OK &&
 	    !node_service_of_dir(s->node.dir, &s->node)) /* a file in another form */
 		rc = service_check_file(files, text);
-	if (rc == CLI_OK && service_has_file(s->node.dir, NODE_DATA_LEFT))
+	if (rc == CLI_OK && service_has_file(s->node.dir, DATADIR_LEFT))
 		rc = cli_error(CLI_FAILED,
 			       "the node in %s has left its store: first run `paxfs leave --data "
 			       "%s --delete-data`",
 			       s->node.dir, s->node.dir);
 	if (rc == CLI_OK)
 		rc = check_store(s);
-	if (rc == CLI_OK && s->token_file && service_has_file(s->node.dir, "cluster"))
+	if (rc == CLI_OK && s->token_file && service_has_file(s->node.dir, DATADIR_CLUSTER))
 		rc = check_membership(s);
 	/* On a lost disk, systemd keeps starting the service, which would disturb the first run. */
 	if (rc == CLI_OK && service_has_file(dir, files->name) &&
-	    !service_has_file(s->node.dir, "cluster") && !service_ctl("is-active", s->node.unit))
+	    !service_has_file(s->node.dir, DATADIR_CLUSTER) && !service_ctl("is-active", s->node.unit))
 		(void)service_ctl("stop", s->node.unit);
 	if (rc == CLI_OK)
 		rc = take_directories(s);
 	if (rc == CLI_OK &&
-	    !(service_has_file(dir, files->name) && service_has_file(s->node.dir, "cluster")))
+	    !(service_has_file(dir, files->name) && service_has_file(s->node.dir, DATADIR_CLUSTER)))
 		rc = first_run(s);
 	if (rc == CLI_OK) {
 		fprintf(stderr, "the node at %s keeps its data in %s%s%s\n", s->node.address,

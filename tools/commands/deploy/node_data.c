@@ -36,7 +36,7 @@ int node_data_read(const char *dir, struct node_data *out, struct msg *m)
 		*out = (struct node_data){.id = d.node,
 					  .address = mem_must_strdup(own ? own->address : ""),
 					  .replicas = kv_roster_count_places(&r, d.node),
-					  .key_file = datadir_path(&d, "key"),
+					  .key_file = datadir_path(&d, DATADIR_KEY),
 					  .peers = admin_addresses(&r, d.node)};
 	kv_roster_release(&r);
 	datadir_close(&d);
@@ -69,9 +69,9 @@ int node_data_check_service(const char *dir)
 {
 	struct node_service n;
 
-	if (!service_is_self() || service_has_file(dir, "node") || service_has_file(dir, "key") ||
-	    service_has_file(dir, "cluster") || (access(dir, X_OK) != 0 && errno != ENOENT) ||
-	    !node_service_of_dir(dir, &n))
+	if (!service_is_self() || service_has_file(dir, DATADIR_NODE) ||
+	    service_has_file(dir, DATADIR_KEY) || service_has_file(dir, DATADIR_CLUSTER) ||
+	    (access(dir, X_OK) != 0 && errno != ENOENT) || !node_service_of_dir(dir, &n))
 		return CLI_OK;
 	return cli_error(CLI_FAILED,
 			 "%s holds no node: mount its disk. If that disk is lost, get a token from "
@@ -107,7 +107,7 @@ bool node_data_is_blank(const char *dir)
 	errno = 0;
 	for (const struct dirent *e; blank && (e = readdir(list)) != NULL;)
 		blank = strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0 ||
-			strcmp(e->d_name, "lost+found") == 0;
+			strcmp(e->d_name, DATADIR_LOST_FOUND) == 0;
 	blank = blank && errno == 0;
 	if (list)
 		closedir(list);
@@ -132,7 +132,7 @@ static bool is_on_doomed_disk(const char *path, int name_at)
 static int delete_one(const char *path, const struct stat *st, int type, struct FTW *at)
 {
 	if (at->level > 0 && type != FTW_NS && st->st_uid == doomed.uid &&
-	    !strstr(path, "/lost+found") && is_on_doomed_disk(path, at->base))
+	    !strstr(path, DATADIR_LOST_FOUND) && is_on_doomed_disk(path, at->base))
 		(void)remove(path);
 	return 0;
 }
@@ -163,7 +163,7 @@ static int delete_blocks(int dir_fd, const char *link, char *path, uid_t uid, st
 		return msg_set(m, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, "%s", strerror(errno));
 	if (flock(fd, LOCK_EX | LOCK_NB) != 0)
 		err = msg_set(m, ERR_LOCKED, "a node still uses them");
-	else if (strcmp(link, BLOCK_DIR_LINK) == 0 && block_dir_is_newer(&blocks, &data))
+	else if (strcmp(link, DATADIR_BLOCKS) == 0 && block_dir_is_newer(&blocks, &data))
 		err = msg_set(m, ERR_STALE, "a newer copy of the data directory uses them");
 	else
 		node_data_delete(fd, uid);
@@ -207,7 +207,7 @@ static const struct passwd *service_user_of(const char *dir)
 
 static bool root_ran_last(const char *dir)
 {
-	char *path = mem_must_printf("%s/engine/CURRENT", dir); /* each start replaces it */
+	char *path = mem_must_printf("%s/%s/CURRENT", dir, DATADIR_ENGINE); /* new at each start */
 	struct stat st;
 	bool did = lstat(path, &st) == 0 && st.st_uid == 0;
 
@@ -217,7 +217,7 @@ static bool root_ran_last(const char *dir)
 
 static void add_chown(const char *dir, struct msg *m)
 {
-	char *link = mem_must_printf("%s/" BLOCK_DIR_LINK, dir);
+	char *link = mem_must_printf("%s/%s", dir, DATADIR_BLOCKS);
 	char *blocks = block_dir_of_link(AT_FDCWD, link);
 	char *quoted = blocks ? caller_quoted(blocks) : NULL;
 

@@ -7,9 +7,6 @@
 #include "base/msg.h"
 #include "kv/roster/roster.h"
 
-/* A file of root's in the directory: `leave` has nothing more to ask of the store. */
-#define NODE_DATA_LEFT "paxfs-left"
-
 struct node_data { /* as the node has last saved it */
 	uint32_t id;
 	uint32_t replicas;

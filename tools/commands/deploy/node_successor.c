@@ -20,10 +20,6 @@
 #include "tools/cli/steering.h"
 #include "tools/commands/deploy/node_data.h"
 
-#define ORDER  "replace"
-#define MOVING DATADIR_REPLACED ".tmp"
-#define TOKEN  "/token" /* empty in a store that is not closed */
-
 static bool exists(const struct datadir *d, const char *name)
 {
 	return faccessat(d->fd, name, F_OK, 0) == 0;
@@ -71,9 +67,9 @@ static int write_admission(const struct datadir *d, const struct steering *s, co
 	struct msg m = {""};
 
 	passes_endpoints(s->session, &s->census->roster, join);
-	(void)mkdirat(d->fd, MOVING, 0700);
+	(void)mkdirat(d->fd, DATADIR_MOVING, 0700);
 	if (datadir_write_secret(d, DATADIR_REJOIN, slice_str(join), &m) != 0 ||
-	    datadir_write_secret(d, MOVING TOKEN, slice_str(token), &m) != 0)
+	    datadir_write_secret(d, DATADIR_MOVING_TOKEN, slice_str(token), &m) != 0)
 		return cli_error(CLI_FAILED, "%s", m.text);
 	return CLI_OK;
 }
@@ -101,10 +97,10 @@ static char *known_peers(const struct datadir *d, const char *join)
 	struct buf b = BUF_INIT;
 	char *peers;
 
-	if (datadir_read(d, "roster", &b, NULL) == 0 ||
-	    datadir_read(d, "roster" DATADIR_COPY, &b, NULL) == 0)
+	if (datadir_read(d, DATADIR_ROSTER, &b, NULL) == 0 ||
+	    datadir_read(d, DATADIR_ROSTER_COPY, &b, NULL) == 0)
 		(void)kv_roster_decode(buf_slice(&b), &r);
-	else if (!join && datadir_read(d, "cluster", &b, NULL) == 0 &&
+	else if (!join && datadir_read(d, DATADIR_CLUSTER, &b, NULL) == 0 &&
 		 kv_layout_decode(buf_slice(&b), &birth) == 0)
 		kv_roster_of_birth(&r, &birth);
 	peers = r.node_count > 0 ? admin_addresses(&r, d->node) : mem_must_strdup(join ? join : "");
@@ -116,7 +112,8 @@ static char *known_peers(const struct datadir *d, const char *join)
 
 static int get_admission(struct datadir *d, const char *join)
 {
-	char *peers = known_peers(d, join), *key = exists(d, "key") ? datadir_path(d, "key") : NULL;
+	char *peers = known_peers(d, join),
+	     *key = exists(d, DATADIR_KEY) ? datadir_path(d, DATADIR_KEY) : NULL;
 	struct steering s = {
 		.options = {.endpoints = peers, .key_file = key, .timeout_ns = CLI_TIMEOUT_NS},
 		.run = ask_store,
@@ -125,9 +122,9 @@ static int get_admission(struct datadir *d, const char *join)
 
 	if (exists(d, DATADIR_REPLACED))
 		rc = cli_error(CLI_FAILED,
-			       "%s/" DATADIR_REPLACED " holds an earlier node: remove it once "
+			       "%s/%s holds an earlier node: remove it once "
 			       "`paxfs scrub --wait` finds the other nodes' copies sound",
-			       d->path);
+			       d->path, DATADIR_REPLACED);
 	else if (!peers[0])
 		rc = cli_error(CLI_FAILED, "%s knows no other node: give --join", d->path);
 	else
@@ -139,22 +136,22 @@ static int get_admission(struct datadir *d, const char *join)
 	return cli_error(
 		CLI_FAILED,
 		"the node is not replaced; while it is damaged, each start tries again until you "
-		"remove %s/" ORDER,
-		d->path);
+		"remove %s/%s",
+		d->path, DATADIR_ORDER);
 }
 
 /* ---- the directory ---- */
 
 static int is_of_node(const struct dirent *e)
 {
-	return !datadir_outlasts_node(e->d_name) && strcmp(e->d_name, MOVING) != 0 &&
-	       strcmp(e->d_name, ORDER) != 0;
+	return !datadir_outlasts_node(e->d_name) && strcmp(e->d_name, DATADIR_MOVING) != 0 &&
+	       strcmp(e->d_name, DATADIR_ORDER) != 0;
 }
 
 /* The directory itself stays: it may be a mount point. */
 static int move_aside(const struct datadir *d)
 {
-	int to = openat(d->fd, MOVING, O_RDONLY | O_DIRECTORY | O_CLOEXEC), rc = CLI_OK;
+	int to = openat(d->fd, DATADIR_MOVING, O_RDONLY | O_DIRECTORY | O_CLOEXEC), rc = CLI_OK;
 	struct dirent **list = NULL;
 	int count = to < 0 || fsync(to) != 0 ? -1 : scandirat(d->fd, ".", &list, is_of_node, NULL);
 	bool ok = count >= 0;
@@ -163,16 +160,16 @@ static int move_aside(const struct datadir *d)
 		ok = ok && renameat(d->fd, list[i]->d_name, to, list[i]->d_name) == 0;
 		free(list[i]);
 	}
-	if (!ok || (unlinkat(d->fd, ORDER, 0) != 0 && errno != ENOENT) || fsync(to) != 0 ||
-	    fsync(d->fd) != 0 || renameat(d->fd, MOVING, d->fd, DATADIR_REPLACED) != 0 ||
+	if (!ok || (unlinkat(d->fd, DATADIR_ORDER, 0) != 0 && errno != ENOENT) || fsync(to) != 0 ||
+	    fsync(d->fd) != 0 || renameat(d->fd, DATADIR_MOVING, d->fd, DATADIR_REPLACED) != 0 ||
 	    fsync(d->fd) != 0)
 		rc = cli_error(CLI_FAILED, "cannot move the files of %s aside: %s", d->path,
 			       strerror(errno));
 	else
-		log_warn("joining as a new node; remove %s/" DATADIR_REPLACED
+		log_warn("joining as a new node; remove %s/%s"
 			 " once `paxfs scrub --wait` finds the other nodes' copies sound; "
 			 "drop --id and --bootstrap before you go back to 0.5.0",
-			 d->path);
+			 d->path, DATADIR_REPLACED);
 	free(list);
 	if (to >= 0)
 		close(to);
@@ -181,10 +178,10 @@ static int move_aside(const struct datadir *d)
 
 static int replace(struct datadir *d, const char *join)
 {
-	d->lock_fd = openat(d->fd, "LOCK", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+	d->lock_fd = openat(d->fd, DATADIR_LOCK, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	if (d->lock_fd < 0 || flock(d->lock_fd, LOCK_EX | LOCK_NB) != 0)
 		return cli_error(CLI_FAILED, "cannot lock %s: is its node still running?", d->path);
-	if (!exists(d, MOVING TOKEN) && get_admission(d, join) != CLI_OK)
+	if (!exists(d, DATADIR_MOVING_TOKEN) && get_admission(d, join) != CLI_OK)
 		return CLI_FAILED;
 	return move_aside(d);
 }
@@ -199,7 +196,7 @@ static int read_admission(const struct datadir *d, struct kv_node_config *cfg,
 	if (datadir_read_secret(d, DATADIR_REJOIN, s->join, &join_len, &m) != 0)
 		return cli_error(CLI_FAILED, "%s", m.text);
 	cfg->join = s->join;
-	if (datadir_read_secret(d, DATADIR_REPLACED TOKEN, token, &len, NULL) == 0 &&
+	if (datadir_read_secret(d, DATADIR_REPLACED_TOKEN, token, &len, NULL) == 0 &&
 	    kv_token_parse(slice_of(token, len), &s->token) == 0)
 		cfg->token = &s->token;
 	explicit_bzero(token, sizeof(token));
@@ -209,14 +206,14 @@ static int read_admission(const struct datadir *d, struct kv_node_config *cfg,
 /* A token for a node that has lost only its key. It serves one start. */
 static void take_token(const struct datadir *d, struct kv_node_config *cfg, struct kv_token *token)
 {
-	int fd = openat(d->fd, "." TOKEN, O_RDONLY | O_CLOEXEC);
+	int fd = openat(d->fd, DATADIR_TOKEN, O_RDONLY | O_CLOEXEC);
 
 	if (fd < 0)
 		return;
 	if (passes_read_token(fd, token) == 0) {
 		cfg->token = token;
 		cfg->join = token->endpoints;
-		(void)unlinkat(d->fd, "." TOKEN, 0);
+		(void)unlinkat(d->fd, DATADIR_TOKEN, 0);
 	}
 	close(fd);
 }
@@ -227,14 +224,15 @@ static int prepare(struct kv_node_config *cfg, bool is_damaged, struct node_succ
 	int rc = CLI_OK;
 
 	(void)datadir_inspect(cfg->dir, &d, NULL); /* its identity may be lost */
-	if (is_damaged || (exists(&d, ORDER) && exists(&d, "fenced")) || exists(&d, MOVING TOKEN))
+	if (is_damaged || (exists(&d, DATADIR_ORDER) && exists(&d, DATADIR_FENCED)) ||
+	    exists(&d, DATADIR_MOVING_TOKEN))
 		rc = replace(&d, cfg->join);
 	out->exists = exists(&d, DATADIR_REJOIN);
 	if (out->exists)
 		cfg->id = 0;
-	if (rc == CLI_OK && out->exists && !exists(&d, "cluster"))
+	if (rc == CLI_OK && out->exists && !exists(&d, DATADIR_CLUSTER))
 		rc = read_admission(&d, cfg, out);
-	else if (exists(&d, "cluster"))
+	else if (exists(&d, DATADIR_CLUSTER))
 		take_token(&d, cfg, &out->token);
 	datadir_close(&d);
 	return rc;
@@ -247,7 +245,7 @@ int node_successor_prepare(struct kv_node_config *cfg, struct node_successor *ou
 
 bool node_successor_follows(struct kv_node_config *cfg, int start_err, struct node_successor *out)
 {
-	char *order = mem_must_printf("%s/" ORDER, cfg->dir);
+	char *order = mem_must_printf("%s/%s", cfg->dir, DATADIR_ORDER);
 	bool follows = false;
 
 	if (start_err == ERR_CORRUPT || start_err == ERR_AMNESIA)
@@ -265,14 +263,14 @@ int node_successor_advise(const char *dir, const char *failure)
 
 	if (advice)
 		(void)cli_error(CLI_FAILED,
-				"%.*s" KV_ADVICE_REPLACE "run `touch %s/" ORDER
+				"%.*s" KV_ADVICE_REPLACE "run `touch %s/%s"
 				"`, and its next start joins as a new node",
-				(int)(advice - failure), failure, quoted);
+				(int)(advice - failure), failure, quoted, DATADIR_ORDER);
 	else if (strstr(failure, KV_ADVICE_TOKEN))
 		(void)cli_error(CLI_FAILED,
-				"%s; or run `paxfs access grant node key-%lld >%s" TOKEN
+				"%s; or run `paxfs access grant node key-%lld >%s/%s"
 				"` as an admin, and its next start gets a new key",
-				failure, (long long)time(NULL), quoted);
+				failure, (long long)time(NULL), quoted, DATADIR_TOKEN);
 	else
 		(void)cli_error(CLI_FAILED, "%s", failure);
 	mem_free(quoted);

@@ -227,6 +227,20 @@ static void only_the_checked_directory_is_cleared(void)
 	CHECK_OK(rmdir(hidden));
 }
 
+static void write_key_with_head(void *arg)
+{
+	(void)arg;
+	(void)datadir_write(&dir, "key", slice_str("secret"), NULL);
+}
+
+static void a_secret_is_no_small_file(void)
+{
+	CHECK_OK(open_dir(1));
+	CHECK_ABORTS(write_key_with_head, NULL);
+	CHECK_OK(datadir_write_secret(&dir, "key", slice_str("secret"), &m));
+	CHECK_TRUE(!datadir_has(&dir, "key.copy"));
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, creates_with_parents_and_remembers),
 	CHECK_TEST_WITH(setup, teardown, refuses_another_node),
@@ -234,6 +248,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_new_one_needs_an_id),
 	CHECK_TEST_WITH(setup, teardown, is_locked),
 	CHECK_TEST_WITH(setup, teardown, replaces_files),
+	CHECK_TEST_WITH(setup, teardown, a_secret_is_no_small_file),
 	CHECK_TEST_WITH(setup, teardown, sees_damage_in_every_byte),
 	CHECK_TEST_WITH(setup, teardown, a_damaged_identity_is_told),
 	CHECK_TEST_WITH(setup, teardown, knows_empty_from_absent),

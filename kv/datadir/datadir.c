@@ -217,6 +217,27 @@ bool datadir_has(const struct datadir *d, const char *name)
 	return has;
 }
 
+bool datadir_holds(const char *path, const char *name)
+{
+	char *entry = mem_must_printf("%s/%s", path, name);
+	bool holds = access(entry, F_OK) == 0;
+
+	mem_free(entry);
+	return holds;
+}
+
+enum datadir_state datadir_state(const char *path)
+{
+	if (datadir_holds(path, DATADIR_MOVING_TOKEN))
+		return DATADIR_IS_BEING_REPLACED;
+	if (datadir_holds(path, DATADIR_CLUSTER) || datadir_holds(path, DATADIR_CLUSTER_COPY))
+		return datadir_holds(path, DATADIR_FENCED) ? DATADIR_IS_FENCED : DATADIR_IS_MEMBER;
+	if (datadir_holds(path, DATADIR_NODE) || datadir_holds(path, DATADIR_NODE_COPY) ||
+	    datadir_holds(path, DATADIR_KEY))
+		return DATADIR_IS_MADE;
+	return DATADIR_IS_EMPTY;
+}
+
 /* ---- opening ---- */
 
 static int make_directories(const char *path, bool *made, struct msg *m)

@@ -28,6 +28,18 @@ struct datadir {
 	bool abandoned;	     /* set it, and closing removes what a `created` one holds */
 };
 
+enum datadir_state { /* README.md; the last two belong to a store */
+	DATADIR_IS_EMPTY,
+	DATADIR_IS_BEING_REPLACED,
+	DATADIR_IS_MADE,
+	DATADIR_IS_MEMBER,
+	DATADIR_IS_FENCED,
+};
+
+/* These two need no lock. What the caller may not look at counts as absent. */
+enum datadir_state datadir_state(const char *path);
+bool datadir_holds(const char *path, const char *name);
+
 /* Opens, or creates with parents, and locks. @node 0: whatever it says. @birth and @wall_ns are used
  * for a new one. ERR_LOCKED, ERR_IDENTITY (another node's, or not a data directory), ERR_CORRUPT,
  * ERR_INVAL (new, but no id), ERR_IO, ERR_NOSPACE, ERR_ACCESS; @m says what and where. */

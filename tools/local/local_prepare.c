@@ -109,8 +109,8 @@ static int check_unused(const char *data, struct msg *m)
 {
 	static const char names[] = "@(endpoints|targets.json|mount.pid|n+([0-9]).@(pid|token))";
 	DIR *dir = opendir(data);
-	char *first = mem_must_printf("n1/%s", DATADIR_NODE);
-	bool is_store = dir && faccessat(dirfd(dir), first, F_OK, 0) == 0;
+	char *first = mem_must_printf("%s/n1", data);
+	bool is_store = datadir_state(first) != DATADIR_IS_EMPTY;
 	int err = 0;
 
 	mem_free(first);

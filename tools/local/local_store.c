@@ -53,28 +53,33 @@ struct cli_client_options local_store_options(const struct local_store *s, const
 					   .has_runner = true, .runner = s->owner};
 }
 
-bool local_store_node_has(const struct local_store *s, uint32_t id, const char *file)
+enum datadir_state local_store_state(const struct local_store *s, uint32_t id)
 {
-	char *path = mem_must_printf("%s/n%u/%s", s->data, id, file);
-	bool has = access(path, F_OK) == 0;
+	char *dir = local_store_node_dir(s, id);
+	enum datadir_state state = datadir_state(dir);
 
-	mem_free(path);
-	return has;
+	mem_free(dir);
+	return state;
 }
 
 bool local_store_is_marked(const struct local_store *s)
 {
-	for (uint32_t i = 0; i < s->node_count; i++)
-		if (local_store_node_has(s, s->nodes[i].id, DATADIR_ROSTER))
-			return true;
-	return false;
+	bool is_marked = false;
+
+	for (uint32_t i = 0; i < s->node_count && !is_marked; i++) {
+		char *dir = local_store_node_dir(s, s->nodes[i].id);
+
+		is_marked = datadir_holds(dir, DATADIR_ROSTER);
+		mem_free(dir);
+	}
+	return is_marked;
 }
 
 bool local_store_has_lost(const struct local_store *s, uint32_t id)
 {
 	for (uint32_t i = 0; i < s->node_count; i++)
 		if (s->nodes[i].id == id && s->nodes[i].address[0])
-			return !local_store_node_has(s, id, DATADIR_NODE) &&
+			return local_store_state(s, id) == DATADIR_IS_EMPTY &&
 			       (s->changed || local_store_is_marked(s));
 	return false;
 }
@@ -92,7 +97,7 @@ static char *addresses(const struct local_store *s, bool of_members)
 	for (const struct local_node *n = s->nodes; n < s->nodes + s->node_count; n++) {
 		char *shorter = out;
 
-		if (!n->address[0] || (of_members && !local_store_node_has(s, n->id, DATADIR_CLUSTER)))
+		if (!n->address[0] || (of_members && local_store_state(s, n->id) < DATADIR_IS_MEMBER))
 			continue;
 		out = mem_must_printf("%s%s%s", shorter, shorter[0] ? "," : "", n->address);
 		mem_free(shorter);

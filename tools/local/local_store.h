@@ -43,7 +43,7 @@ char *local_store_members(const struct local_store *s); /* those of them that kn
 /* For a client of the store. The result borrows @endpoints. */
 struct cli_client_options local_store_options(const struct local_store *s, const char *endpoints);
 
-bool local_store_node_has(const struct local_store *s, uint32_t id, const char *file);
+enum datadir_state local_store_state(const struct local_store *s, uint32_t id);
 bool local_store_is_marked(const struct local_store *s);	     /* so `init` is over */
 bool local_store_has_lost(const struct local_store *s, uint32_t id); /* that node's directory */
 void local_store_change(struct local_store *s);			     /* before nodes come or go */

@@ -211,7 +211,7 @@ static bool has_left(const struct local_store *s, const struct local_node *n,
 	const struct kv_roster_node *known = kv_roster_node(r, n->id);
 
 	return known &&
-	       (known->state == KV_NODE_GONE || (!local_store_node_has(s, n->id, DATADIR_CLUSTER) &&
+	       (known->state == KV_NODE_GONE || (local_store_state(s, n->id) < DATADIR_IS_MEMBER &&
 						 strcmp(known->address, n->address) != 0));
 }
 

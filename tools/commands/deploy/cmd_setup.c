@@ -87,6 +87,11 @@ static unsigned first_port(const struct setup *s)
 	return typed ? typed : node_service_port(":" ADDRESS_DEFAULT_PORT);
 }
 
+static bool is_member(const struct setup *s)
+{
+	return datadir_state(s->node.dir) >= DATADIR_IS_MEMBER;
+}
+
 static bool has_service(unsigned port, struct node_service *out)
 {
 	for (out->number = 0; node_service_next(out);)
@@ -97,7 +102,7 @@ static bool has_service(unsigned port, struct node_service *out)
 
 static int keep_service(struct setup *s, const struct node_service *old)
 {
-	bool is_lost = !service_has_file(old->dir, DATADIR_NODE);
+	bool is_lost = datadir_state(old->dir) == DATADIR_IS_EMPTY;
 
 	if (s->blocks && strcmp(s->node.blocks, old->blocks) != 0)
 		return cli_error(CLI_FAILED,
@@ -257,7 +262,7 @@ static int check_store(const struct setup *s)
 			      "%s belongs to another store than the token, or one of them is older "
 			      "than `paxfs access rotate`",
 			      s->node.dir);
-	if (!err && !s->token_file && !service_has_file(s->node.dir, DATADIR_NODE) &&
+	if (!err && !s->token_file && datadir_state(s->node.dir) == DATADIR_IS_EMPTY &&
 	    pins_at(&k->pins, s->node.address, &(struct net_public){{0}}))
 		err = msg_set(
 			&m, ERR_EXISTS,
@@ -338,7 +343,7 @@ static bool may_own_token(const struct setup *s)
 /* For a directory that this run has found blank. Nobody has a token of a new store yet. */
 static void give_back_directory(const struct setup *s)
 {
-	if (s->token_file && service_has_file(s->node.dir, DATADIR_NODE) && may_own_token(s)) {
+	if (s->token_file && datadir_state(s->node.dir) != DATADIR_IS_EMPTY && may_own_token(s)) {
 		fprintf(stderr, "kept %s: the store may have bound the token to its key\n",
 			s->node.dir);
 		return;
@@ -384,8 +389,7 @@ static bool await_node(const struct setup *s, pid_t pid, int ready)
 
 		if (waitid(P_PID, (id_t)pid, &end, WEXITED | WNOHANG | WNOWAIT) != 0 || end.si_pid)
 			return false;
-		if (lseek(ready, 0, SEEK_CUR) > 0 &&
-		    (!s->token_file || service_has_file(s->node.dir, DATADIR_CLUSTER)))
+		if (lseek(ready, 0, SEEK_CUR) > 0 && (!s->token_file || is_member(s)))
 			return true;
 		(void)poll(NULL, 0, LOOK_MS);
 	}
@@ -494,16 +498,15 @@ static int install(struct setup *s)
 			       s->node.dir, s->node.dir);
 	if (rc == CLI_OK)
 		rc = check_store(s);
-	if (rc == CLI_OK && s->token_file && service_has_file(s->node.dir, DATADIR_CLUSTER))
+	if (rc == CLI_OK && s->token_file && is_member(s))
 		rc = check_membership(s);
 	/* On a lost disk, systemd keeps starting the service, which would disturb the first run. */
-	if (rc == CLI_OK && service_has_file(dir, files->name) &&
-	    !service_has_file(s->node.dir, DATADIR_CLUSTER) && !service_ctl("is-active", s->node.unit))
+	if (rc == CLI_OK && service_has_file(dir, files->name) && !is_member(s) &&
+	    !service_ctl("is-active", s->node.unit))
 		(void)service_ctl("stop", s->node.unit);
 	if (rc == CLI_OK)
 		rc = take_directories(s);
-	if (rc == CLI_OK &&
-	    !(service_has_file(dir, files->name) && service_has_file(s->node.dir, DATADIR_CLUSTER)))
+	if (rc == CLI_OK && !(service_has_file(dir, files->name) && is_member(s)))
 		rc = first_run(s);
 	if (rc == CLI_OK) {
 		fprintf(stderr, "the node at %s keeps its data in %s%s%s\n", s->node.address,

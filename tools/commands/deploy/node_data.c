@@ -69,8 +69,7 @@ int node_data_check_service(const char *dir)
 {
 	struct node_service n;
 
-	if (!service_is_self() || service_has_file(dir, DATADIR_NODE) ||
-	    service_has_file(dir, DATADIR_KEY) || service_has_file(dir, DATADIR_CLUSTER) ||
+	if (!service_is_self() || datadir_state(dir) != DATADIR_IS_EMPTY ||
 	    (access(dir, X_OK) != 0 && errno != ENOENT) || !node_service_of_dir(dir, &n))
 		return CLI_OK;
 	return cli_error(CLI_FAILED,

@@ -20,11 +20,6 @@
 #include "tools/cli/steering.h"
 #include "tools/commands/deploy/node_data.h"
 
-static bool exists(const struct datadir *d, const char *name)
-{
-	return faccessat(d->fd, name, F_OK, 0) == 0;
-}
-
 /* ---- the store ---- */
 
 static int grant(struct cli_session *session, const struct census *c, char token[KV_TOKEN_SIZE])
@@ -112,15 +107,15 @@ static char *known_peers(const struct datadir *d, const char *join)
 
 static int get_admission(struct datadir *d, const char *join)
 {
-	char *peers = known_peers(d, join),
-	     *key = exists(d, DATADIR_KEY) ? datadir_path(d, DATADIR_KEY) : NULL;
+	char *peers = known_peers(d, join);
+	char *key = datadir_holds(d->path, DATADIR_KEY) ? datadir_path(d, DATADIR_KEY) : NULL;
 	struct steering s = {
 		.options = {.endpoints = peers, .key_file = key, .timeout_ns = CLI_TIMEOUT_NS},
 		.run = ask_store,
 		.ctx = d};
 	int rc;
 
-	if (exists(d, DATADIR_REPLACED))
+	if (datadir_holds(d->path, DATADIR_REPLACED))
 		rc = cli_error(CLI_FAILED,
 			       "%s/%s holds an earlier node: remove it once "
 			       "`paxfs scrub --wait` finds the other nodes' copies sound",
@@ -181,7 +176,7 @@ static int replace(struct datadir *d, const char *join)
 	d->lock_fd = openat(d->fd, DATADIR_LOCK, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	if (d->lock_fd < 0 || flock(d->lock_fd, LOCK_EX | LOCK_NB) != 0)
 		return cli_error(CLI_FAILED, "cannot lock %s: is its node still running?", d->path);
-	if (!exists(d, DATADIR_MOVING_TOKEN) && get_admission(d, join) != CLI_OK)
+	if (datadir_state(d->path) != DATADIR_IS_BEING_REPLACED && get_admission(d, join) != CLI_OK)
 		return CLI_FAILED;
 	return move_aside(d);
 }
@@ -220,20 +215,21 @@ static void take_token(const struct datadir *d, struct kv_node_config *cfg, stru
 
 static int prepare(struct kv_node_config *cfg, bool is_damaged, struct node_successor *out)
 {
+	enum datadir_state state = datadir_state(cfg->dir);
 	struct datadir d;
 	int rc = CLI_OK;
 
 	(void)datadir_inspect(cfg->dir, &d, NULL); /* its identity may be lost */
-	if (is_damaged || (exists(&d, DATADIR_ORDER) && exists(&d, DATADIR_FENCED)) ||
-	    exists(&d, DATADIR_MOVING_TOKEN))
+	if (is_damaged || state == DATADIR_IS_BEING_REPLACED ||
+	    (state == DATADIR_IS_FENCED && datadir_holds(d.path, DATADIR_ORDER)))
 		rc = replace(&d, cfg->join);
-	out->exists = exists(&d, DATADIR_REJOIN);
+	out->exists = datadir_holds(d.path, DATADIR_REJOIN);
 	if (out->exists)
 		cfg->id = 0;
-	if (rc == CLI_OK && out->exists && !exists(&d, DATADIR_CLUSTER))
-		rc = read_admission(&d, cfg, out);
-	else if (exists(&d, DATADIR_CLUSTER))
+	if (datadir_state(d.path) >= DATADIR_IS_MEMBER)
 		take_token(&d, cfg, &out->token);
+	else if (rc == CLI_OK && out->exists)
+		rc = read_admission(&d, cfg, out);
 	datadir_close(&d);
 	return rc;
 }

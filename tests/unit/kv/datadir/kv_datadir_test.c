@@ -241,12 +241,38 @@ static void a_secret_is_no_small_file(void)
 	CHECK_TRUE(!datadir_has(&dir, "key.copy"));
 }
 
+static void put(const char *name)
+{
+	CHECK_OK(datadir_write(&dir, name, slice_str("x"), &m));
+}
+
+static void tells_its_state(void)
+{
+	CHECK_INT_EQ(datadir_state("/nonexistent/data"), DATADIR_IS_EMPTY);
+	CHECK_INT_EQ(datadir_state(root), DATADIR_IS_EMPTY);
+	CHECK_OK(open_dir(1));
+	CHECK_INT_EQ(datadir_state(root), DATADIR_IS_MADE);
+	CHECK_OK(unlinkat(dir.fd, "node", 0)); /* the next start restores it */
+	CHECK_INT_EQ(datadir_state(root), DATADIR_IS_MADE);
+	put("cluster");
+	CHECK_INT_EQ(datadir_state(root), DATADIR_IS_MEMBER);
+	CHECK_OK(unlinkat(dir.fd, "cluster", 0));
+	CHECK_INT_EQ(datadir_state(root), DATADIR_IS_MEMBER);
+	put("fenced");
+	CHECK_INT_EQ(datadir_state(root), DATADIR_IS_FENCED);
+	CHECK_OK(mkdirat(dir.fd, "replaced.tmp", 0700));
+	CHECK_INT_EQ(datadir_state(root), DATADIR_IS_FENCED);
+	CHECK_OK(datadir_write_secret(&dir, "replaced.tmp/token", slice_str(""), &m));
+	CHECK_INT_EQ(datadir_state(root), DATADIR_IS_BEING_REPLACED);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, creates_with_parents_and_remembers),
 	CHECK_TEST_WITH(setup, teardown, refuses_another_node),
 	CHECK_TEST_WITH(setup, teardown, refuses_a_strangers_directory),
 	CHECK_TEST_WITH(setup, teardown, a_new_one_needs_an_id),
 	CHECK_TEST_WITH(setup, teardown, is_locked),
+	CHECK_TEST_WITH(setup, teardown, tells_its_state),
 	CHECK_TEST_WITH(setup, teardown, replaces_files),
 	CHECK_TEST_WITH(setup, teardown, a_secret_is_no_small_file),
 	CHECK_TEST_WITH(setup, teardown, sees_damage_in_every_byte),

@@ -25,7 +25,7 @@
  * away; freeze: another leader stops and goes on; bounce: another node restarts; floor: sessions grow
  * old; ask: the node is asked for the layout; boot: it starts, and has missed entries; boot_elect: then
  * a leader is killed; behind: it starts, behind the others' logs; source: another one does; init: a
- * cluster is made. upgrade, move: failpoints_change.sh. shard: failpoints_shards.sh.
+ * cluster is made. upgrade, move, replace: failpoints_change.sh. shard: failpoints_shards.sh.
  * cells, trim, claims, evict, holder: failpoints_data.sh. */
 #define FAILPOINTS(X)                                                                              \
 	/* the log */                                                                              \
@@ -140,6 +140,12 @@
 	X(epoch_founded, "N", "move", "the founder serves")                                        \
 	X(retire_before, "N", "move", "a former member still has its state")                       \
 	X(retire_after, "N", "move", "the tombstone is on disk, the log not cut")                  \
+	X(replace_admitted, "N", "replace", "the store knows the token; the directory does not")   \
+	X(replace_addresses, "N", "replace", "rejoin is written; the token is not")                \
+	X(replace_begun, "N", "replace", "the token is on disk; no file has moved")                \
+	X(replace_moved_one, "N", "replace", "a further file of the node has moved")               \
+	X(replace_moved_all, "N", "replace", "all have, and the order is gone")                    \
+	X(replace_finished, "N", "replace", "the directory is empty; no successor has started")    \
 	/* cells and claims */                                                                     \
 	X(cell_backed, "N", "cells", "a block file has grown; the new cells are not free yet")     \
 	X(cell_written, "N", "cells", "a run of cells is written, not synced")                     \

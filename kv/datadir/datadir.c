@@ -261,7 +261,7 @@ static int make_directories(const char *path, bool *made, struct msg *m)
 	return err;
 }
 
-static int lock(struct datadir *d, struct msg *m)
+int datadir_lock(struct datadir *d, struct msg *m)
 {
 	struct stat st;
 	char text[32];
@@ -332,7 +332,7 @@ int datadir_open(const char *path, uint32_t node, uint64_t birth, uint64_t wall_
 	if (d.fd < 0)
 		err = sys_error(m, "open", path);
 	else if ((err = check_own(&d, m)) == 0)
-		err = lock(&d, m);
+		err = datadir_lock(&d, m);
 	if (!err)
 		err = datadir__mend_at_start(&d, m);
 	if (!err && fstatat(d.fd, DATADIR_NODE, &st, 0) == 0)

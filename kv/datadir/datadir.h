@@ -47,6 +47,7 @@ int datadir_open(const char *path, uint32_t node, uint64_t birth, uint64_t wall_
 		 struct datadir *out, struct msg *m);
 /* Opens one for reading, without the lock. Close @out after errors, too. */
 int datadir_inspect(const char *path, struct datadir *out, struct msg *m);
+int datadir_lock(struct datadir *d, struct msg *m); /* an inspected one; ERR_LOCKED */
 void datadir_close(struct datadir *d); /* unlocks; takes one that was never opened if zeroed */
 
 /* ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO, ERR_NOMEM. */
@@ -66,6 +67,11 @@ struct datadir_mended { /* files */
 /* Reads the small files and their copies from the disk, and writes a damaged one anew from the
  * other. Logs each. Any thread. */
 struct datadir_mended datadir_mend(const struct datadir *d);
+
+/* Under the lock. The first stores where the successor joins, and its token, which is empty in an open
+ * store. The second moves the node's files aside; repeat it while the directory is being replaced. */
+int datadir_replace_begin(const struct datadir *d, const char *join, const char *token, struct msg *m);
+int datadir_replace_finish(const struct datadir *d, struct msg *m);
 
 bool datadir_outlasts_node(const char *name); /* this entry of the directory belongs to no node */
 bool datadir_has(const struct datadir *d, const char *name); /* a non-empty file or directory */

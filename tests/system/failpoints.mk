@@ -14,7 +14,7 @@ $(BUILD)/failpoints/paxfs: $(BUILD)/tools/paxfs_main.o $(SRC_failpoints:%.c=$(BU
 # Each case of each file has a point here.
 QUICK_POINTS := log_promise log_after_write log_roll flush_after patch_moving snapshot_read \
 	send_txn_vote send_txn_decision apply_decide_after apply_step_after answer_exec \
-	mark_after level_logged join_before_cluster learner_installed stop_applied retire_after \
+	mark_after level_logged join_before_cluster learner_installed stop_applied retire_after replace_moved_one \
 	apply_move_give apply_move_take cell_synced cell_claimed cell_released cell_punched \
 	claim_granted claim_expired claim_batch_before claim_batch_after
 

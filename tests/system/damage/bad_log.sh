@@ -131,4 +131,19 @@ test_the_replacement() {
 	soon px scrub --wait
 	[ "$(px get kept)" = APPLIED-LONG-AGO ]
 }
+test_a_replacement_that_a_release_has_begun() {
+	clear_away
+	PAXFS=$LEVEL6 found 3 1
+	px put kept value
+	node_kill 3
+	rm -r "$T/data/n3/log"
+	touch "$T/data/n3/replace"
+	exits 137 '' strace -o /dev/null -e 'inject=/^renameat:signal=KILL:when=6' \
+		"$LEVEL6" node --id 3 --data "$T/data/n3" --listen "$(at 3)"
+	[ "$(find "$T/data/n3/replaced.tmp" -mindepth 1 -maxdepth 1 | wc -l)" -gt 1 ]
+	serve 3 --id 3
+	soon all_on 1,2,4
+	ls "$T"/data/n3/replaced/{node,cluster,key,engine/CURRENT}
+	[ "$(px get kept)" = value ]
+}
 run_tests

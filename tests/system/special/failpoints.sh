@@ -268,7 +268,7 @@ test_list_and_code_agree() {
 }
 
 chosen() { # lines NAME ROLE TRIGGER of those to be hit: roles of one point apart, each point's trigger with it
-	list | awk -F'\t' '$3 !~ /init|upgrade|move|shard|cells|trim|claims|evict|holder/ {
+	list | awk -F'\t' '$3 !~ /init|upgrade|move|replace|shard|cells|trim|claims|evict|holder/ {
 		for (i = 1; i <= length($2); i++) print $1, substr($2, i, 1), $3}' |
 		if [ -n "${POINTS:-}" ]; then
 			awk -v p=" $POINTS " 'index(p, " " $1 " ")'

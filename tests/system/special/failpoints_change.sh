@@ -1,5 +1,5 @@
 #!/bin/bash
-# The failpoints of upgrades and moves. Every node that reaches the step dies there, and is started again.
+# The failpoints of upgrades, moves and replacements. Every node that reaches the step dies there, and is started again.
 # The change completes by itself, and users notice no error.
 # shellcheck source=tests/system/lib/elastic_lib.sh
 . "$(dirname "$0")/../lib/elastic_lib.sh"
@@ -57,5 +57,32 @@ test_moves() {
 	echo "$PAXFS_ENDPOINTS" >"$T/data/endpoints"
 	endpoints
 	users_stop "$MNT2"
+}
+
+files_of() { (cd "$1" && find . -type f ! -path ./LOCK ! -name 'replace' ! -name rejoin ! -name token -exec cksum {} + | sort); }
+# With each point, a damaged node dies during its replacement. Its next start finishes that.
+test_replacements() {
+	local point id=3 dir=$T/data/n3 start=(--data "$T/data/n3" --listen "$(at 3)" --id 3)
+	clear_away
+	found 3 1
+	for point in $(points replace); do
+		px put "$point" kept
+		node_kill 3
+		rm -rf "$dir/log" "$dir/replaced"
+		touch "$dir/replace"
+		files_of "$dir" >"$T/before"
+		# The fifth file leaves the directory half moved.
+		PAXFS_FAILPOINT=${point/%moved_one/moved_one:5} exits 137 '' timeout 60 "$PAXFS" node "${start[@]}"
+		hit "$point"
+		serve 3 --id 3
+		id=$((id + 1))
+		soon all_on "1,2,$id"
+		files_of "$dir/replaced" | diff "$T/before" -
+		[ ! -e "$dir/replace" ]
+		[ ! -e "$dir/replaced.tmp" ]
+		[ "$(px get "$point")" = kept ]
+		note "$point: node $id has taken over"
+	done
+	soon px scrub --wait
 }
 run_tests

@@ -1,12 +1,9 @@
 #include "tools/commands/deploy/node_successor.h"
 
-#include <dirent.h>
-#include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/file.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -55,23 +52,10 @@ static int look_for_leaders(struct steering *s, struct msg *text)
 	return CLI_OK;
 }
 
-/* The token comes last: with it on disk, a start goes on without the old files. */
-static int write_admission(const struct datadir *d, const struct steering *s, const char *token)
-{
-	char join[KV_ENDPOINTS_SIZE];
-	struct msg m = {""};
-
-	passes_endpoints(s->session, &s->census->roster, join);
-	(void)mkdirat(d->fd, DATADIR_MOVING, 0700);
-	if (datadir_write_secret(d, DATADIR_REJOIN, slice_str(join), &m) != 0 ||
-	    datadir_write_secret(d, DATADIR_MOVING_TOKEN, slice_str(token), &m) != 0)
-		return cli_error(CLI_FAILED, "%s", m.text);
-	return CLI_OK;
-}
-
 static int ask_store(struct steering *s)
 {
-	char token[KV_TOKEN_SIZE] = "";
+	char token[KV_TOKEN_SIZE] = "", join[KV_ENDPOINTS_SIZE];
+	struct msg m = {""};
 	int rc = steering_await(s, look_for_leaders);
 
 	if (rc == CLI_OK && !census_has(s->census, KV_FEATURE_ROSTER))
@@ -79,7 +63,9 @@ static int ask_store(struct steering *s)
 	if (rc == CLI_OK && s->census->roster.access.door == KV_DOOR_CLOSED)
 		rc = grant(s->session, s->census, token);
 	if (rc == CLI_OK)
-		rc = write_admission(s->ctx, s, token);
+		passes_endpoints(s->session, &s->census->roster, join);
+	if (rc == CLI_OK && datadir_replace_begin(s->ctx, join, token, &m) != 0)
+		rc = cli_error(CLI_FAILED, "%s", m.text);
 	explicit_bzero(token, sizeof(token));
 	return rc;
 }
@@ -137,48 +123,20 @@ static int get_admission(struct datadir *d, const char *join)
 
 /* ---- the directory ---- */
 
-static int is_of_node(const struct dirent *e)
-{
-	return !datadir_outlasts_node(e->d_name) && strcmp(e->d_name, DATADIR_MOVING) != 0 &&
-	       strcmp(e->d_name, DATADIR_ORDER) != 0;
-}
-
-/* The directory itself stays: it may be a mount point. */
-static int move_aside(const struct datadir *d)
-{
-	int to = openat(d->fd, DATADIR_MOVING, O_RDONLY | O_DIRECTORY | O_CLOEXEC), rc = CLI_OK;
-	struct dirent **list = NULL;
-	int count = to < 0 || fsync(to) != 0 ? -1 : scandirat(d->fd, ".", &list, is_of_node, NULL);
-	bool ok = count >= 0;
-
-	for (int i = 0; i < count; i++) {
-		ok = ok && renameat(d->fd, list[i]->d_name, to, list[i]->d_name) == 0;
-		free(list[i]);
-	}
-	if (!ok || (unlinkat(d->fd, DATADIR_ORDER, 0) != 0 && errno != ENOENT) || fsync(to) != 0 ||
-	    fsync(d->fd) != 0 || renameat(d->fd, DATADIR_MOVING, d->fd, DATADIR_REPLACED) != 0 ||
-	    fsync(d->fd) != 0)
-		rc = cli_error(CLI_FAILED, "cannot move the files of %s aside: %s", d->path,
-			       strerror(errno));
-	else
-		log_warn("joining as a new node; remove %s/%s"
-			 " once `paxfs scrub --wait` finds the other nodes' copies sound; "
-			 "drop --id and --bootstrap before you go back to 0.5.0",
-			 d->path, DATADIR_REPLACED);
-	free(list);
-	if (to >= 0)
-		close(to);
-	return rc;
-}
-
 static int replace(struct datadir *d, const char *join)
 {
-	d->lock_fd = openat(d->fd, DATADIR_LOCK, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-	if (d->lock_fd < 0 || flock(d->lock_fd, LOCK_EX | LOCK_NB) != 0)
-		return cli_error(CLI_FAILED, "cannot lock %s: is its node still running?", d->path);
+	struct msg m = {""};
+
+	if (datadir_lock(d, &m) != 0)
+		return cli_error(CLI_FAILED, "%s", m.text);
 	if (datadir_state(d->path) != DATADIR_IS_BEING_REPLACED && get_admission(d, join) != CLI_OK)
 		return CLI_FAILED;
-	return move_aside(d);
+	if (datadir_replace_finish(d, &m) != 0)
+		return cli_error(CLI_FAILED, "%s", m.text);
+	log_warn("joining as a new node; remove %s/%s once `paxfs scrub --wait` finds the other nodes' "
+		 "copies sound; drop --id and --bootstrap before you go back to 0.5.0",
+		 d->path, DATADIR_REPLACED);
+	return CLI_OK;
 }
 
 static int read_admission(const struct datadir *d, struct kv_node_config *cfg,

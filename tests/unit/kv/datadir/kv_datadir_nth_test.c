@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -177,6 +178,74 @@ static void replacing(void)
 	buf_release(&new_value);
 }
 
+/* ---- replacing the node ---- */
+
+static void make_member(void)
+{
+	struct datadir d;
+
+	CHECK_OK(datadir_open(dir_path, 3, 77, 88, &d, NULL));
+	CHECK_OK(datadir_write(&d, "cluster", slice_str("layout"), NULL));
+	CHECK_OK(datadir_write_secret(&d, "key", slice_str("secret"), NULL));
+	CHECK_OK(mkdirat(d.fd, "log", 0700));
+	CHECK_OK(datadir_write_secret(&d, "log/1.wal", slice_str("entries"), NULL));
+	CHECK_OK(datadir_write_secret(&d, "replace", slice_str(""), NULL));
+	datadir_close(&d);
+}
+
+/* As `paxfs node` does it. */
+static int start_damaged(struct msg *m)
+{
+	struct datadir d;
+	int err = 0;
+
+	(void)datadir_inspect(dir_path, &d, NULL);
+	if (datadir_state(dir_path) == DATADIR_IS_MEMBER && datadir_holds(dir_path, "replace"))
+		err = datadir_replace_begin(&d, "there", "granted", m);
+	if (!err && datadir_state(dir_path) == DATADIR_IS_BEING_REPLACED)
+		err = datadir_replace_finish(&d, m);
+	datadir_close(&d);
+	return err;
+}
+
+static void check_text(const struct datadir *d, const char *name, const char *wanted)
+{
+	char text[16] = "";
+	size_t len = sizeof(text) - 1;
+
+	CHECK_OK(datadir_read_secret(d, name, text, &len, NULL));
+	CHECK_STR_EQ(text, wanted);
+}
+
+static void the_next_start_finishes(bool reported)
+{
+	struct datadir d = {0}, old;
+	char *aside;
+
+	if (!reported)
+		CHECK_OK(start_damaged(NULL));
+	CHECK_INT_EQ(datadir_state(dir_path), DATADIR_IS_EMPTY);
+	CHECK_OK(datadir_open(dir_path, DATADIR_NODE_LATER, 99, 88, &d, NULL));
+	CHECK_U64_EQ(d.birth, 99);
+	check_text(&d, "rejoin", "there");
+	check_text(&d, "replaced/token", "granted");
+	check_text(&d, "replaced/key", "secret");
+	check_text(&d, "replaced/log/1.wal", "entries");
+	aside = datadir_path(&d, "replaced");
+	CHECK_OK(datadir_inspect(aside, &old, NULL));
+	CHECK_U64_EQ(old.birth, 77);
+	CHECK_TRUE(datadir_has(&old, "cluster") && datadir_has(&old, "cluster.copy"));
+	mem_free(aside);
+	datadir_close(&old);
+	datadir_close(&d);
+}
+
+static void replacing_the_node(void)
+{
+	every_call("data directory: replace the node", start_damaged, make_member,
+		   the_next_start_finishes);
+}
+
 /* ---- memory ---- */
 
 static void without_memory(struct fault *f)
@@ -227,6 +296,7 @@ static void allocations(void)
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, creating),
 	CHECK_TEST_WITH(setup, teardown, replacing),
+	CHECK_TEST_WITH(setup, teardown, replacing_the_node),
 	CHECK_TEST_WITH(setup, teardown, allocations),
 };
 CHECK_MAIN(tests)

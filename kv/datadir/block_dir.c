@@ -119,7 +119,7 @@ static int cannot_create(const struct block_dir *b, struct msg *m)
 	if (is_denied)
 		msg_add(m, "; once that disk is mounted, run `chown %u %s`", geteuid(), parent);
 	mem_free(parent);
-	return err;
+	return is_denied ? ERR_PERM : err;
 }
 
 /* Another node's files suggest that the data directory is only an empty mount point. */

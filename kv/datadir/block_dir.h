@@ -15,7 +15,8 @@ char *block_dir_of_link(int dir_fd, const char *name);
 
 /* Opens and locks the directory of the node in @data. @parent is --blocks, or NULL. Close @out
  * after errors, too. ERR_AMNESIA: it is missing, or newer than @data. ERR_UNSUPPORTED: it gets no
- * cells. ERR_IDENTITY, ERR_INVAL, ERR_LOCKED, or the error of a system call. */
+ * cells. ERR_PERM: @parent needs another owner, as @m says. ERR_IDENTITY, ERR_INVAL, ERR_LOCKED, or
+ * the error of a system call. */
 int block_dir_open(const struct datadir *data, const char *parent, struct block_dir *out,
 		   struct msg *m);
 /* Only names that directory in @parent, and checks that the disk suits. Close @out in any case. */

@@ -45,10 +45,11 @@ struct kv_observe_hook { /* observe/topic.h */
 	int (*answer)(struct kv_observe_hook *h, struct slice request, struct buf *out);
 };
 
-/* In the message of a node that cannot start with its damaged data, and is not their only copy. */
-#define KV_ADVICE_REPLACE "; replace it: "
-/* In that of a node of a closed store that has lost its key. */
-#define KV_ADVICE_TOKEN "give --token-file with a token from `paxfs access grant`"
+enum kv_node_failure { /* of a start, for advice that only the caller can give */
+	KV_FAILED_OTHERWISE,
+	KV_FAILED_REPLACEABLE, /* its data is damaged, and is not known to be the only copy */
+	KV_FAILED_KEYLESS,     /* it has lost its key to a closed store */
+};
 
 struct kv_digest_hook { /* observe/recording/board.h; the mount gets the result */
 	int (*take)(struct kv_digest_hook *h, uint64_t conn, uint32_t pass, struct slice digest);
@@ -114,9 +115,9 @@ void kv_node_config_default(struct kv_node_config *c);
 /* Opens or creates the data directory (exclusive lock; identity file `node`: node id and, after
  * init, cluster id), replays, starts listening. Returns when the node is up; groups elect in their
  * own time. Errors with a message that names what and where: ERR_IDENTITY, ERR_LOCKED, ERR_CORRUPT,
- * ERR_ADDR_IN_USE, ERR_AMNESIA, ERR_IO. */
+ * ERR_ADDR_IN_USE, ERR_AMNESIA, ERR_IO. Each error sets @failure, which may be NULL. */
 int kv_node_start(const struct kv_node_config *cfg, struct loop *l, struct kv_node **out,
-		  struct msg *m);
+		  enum kv_node_failure *failure, struct msg *m);
 const char *kv_node_address(const struct kv_node *n);
 uint32_t kv_node_id(const struct kv_node *n); /* 0: it has not joined yet */
 const struct kv_layout *kv_node_layout(const struct kv_node *n); /* for this turn; NULL: none yet */

@@ -98,6 +98,7 @@ struct kv_node {
 	struct loop *loop;
 	struct env *env;
 	struct datadir dir;
+	enum kv_node_failure failure; /* of the start */
 	struct engine *engine;
 	struct wal_device *device;
 	struct wal *wal;

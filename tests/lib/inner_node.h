@@ -21,7 +21,7 @@ static inline void start_here(void)
 	cfg.listen = f.nodes[3].address;
 	cfg.dir = f.nodes[3].dir;
 	cfg.id = 3;
-	CHECK_OK(kv_node_start(&cfg, f.loop, &here, NULL));
+	CHECK_OK(kv_node_start(&cfg, f.loop, &here, NULL, NULL));
 	f.nodes[3].pid = getpid(); /* the fixture calls only nodes that run */
 	group = here->group_count ? here->list[1] : NULL;
 }

@@ -80,7 +80,7 @@ static int start_node(struct child *c, const struct kv_node_config *cfg, struct 
 
 	if (getenv(KVF_SAME_DRAWS))
 		env->random = same_draw;
-	err = kv_node_start(cfg, c->loop, &c->node, m);
+	err = kv_node_start(cfg, c->loop, &c->node, NULL, m);
 	*env = before;
 	return err;
 }

@@ -624,7 +624,7 @@ static void the_old_engine_stays_while_a_replica_refuses(void)
 	kvf_run(&f, stopped_story);
 	f.cfg.dir = f.nodes[1].dir;
 	f.cfg.listen = f.nodes[1].address;
-	if (kv_node_start(&f.cfg, f.loop, &n, NULL) != 0)
+	if (kv_node_start(&f.cfg, f.loop, &n, NULL, NULL) != 0)
 		abort();
 	kv_replica_refuse(n->list[1]->replica, ERR_CORRUPT, "log entries are missing");
 	kv__rebuild_tend(n);

@@ -264,7 +264,7 @@ static void start_here(uint32_t id)
 	cfg.dir = f.nodes[id].dir;
 	cfg.listen = f.nodes[id].address;
 	logger_set_level(LOG_ERROR_);
-	CHECK_OK(kv_node_start(&cfg, f.loop, &here, NULL));
+	CHECK_OK(kv_node_start(&cfg, f.loop, &here, NULL, NULL));
 }
 
 static void run_here(void (*story)(struct kvf *k))

@@ -63,7 +63,7 @@ static void node_main(void *arg)
 	cfg.flush_bytes = cc->flush_bytes;
 	cfg.retain_bytes = cc->retain_bytes;
 	CHECK(loop_new(&n->loop, &m) == 0);
-	err = kv_node_start(&cfg, n->loop, &kv, &m);
+	err = kv_node_start(&cfg, n->loop, &kv, NULL, &m);
 	if (err) {
 		sim_trace("does not start: %s", m.text);
 		if (err == ERR_NOSPACE ? cc->disks != SIM_DISKS_UNKNOWN : !n->damaged && err != ERR_IO)

@@ -4,6 +4,8 @@
 
 #include "tools/local/local_store.h"
 
+#define LOCAL_REPLACE_IT "; replace it: " /* `paxfs node` says it; `up` gives other steps after it */
+
 struct local_args {
 	uint64_t nodes, groups; /* 0: not given */
 	const char *data, *mount;

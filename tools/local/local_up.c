@@ -13,7 +13,6 @@
 #include "admin/cluster_init.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "kv/node/node.h"
 #include "mount/mount.h"
 #include "mount/mount_refusal.h"
 #include "observe/exporter.h"
@@ -85,7 +84,7 @@ static int resume(pid_t pid, uint32_t id, struct msg *m)
 static void advise_replacing(const struct local_store *s, uint32_t id, const char *dir,
 			     struct msg *m)
 {
-	char *advice = strstr(m->text, KV_ADVICE_REPLACE), *endpoints = local_store_members(s);
+	char *advice = strstr(m->text, LOCAL_REPLACE_IT), *endpoints = local_store_members(s);
 	char *command = caller_command(), *data = caller_quoted(s->data), *old = caller_quoted(dir);
 
 	if (advice) {

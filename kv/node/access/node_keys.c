@@ -234,11 +234,13 @@ static int load_keys(struct kv_node *n, struct msg *m)
 		return msg_set(m, ERR_IDENTITY,
 			       "--token-file is missing or empty, and %s has not entered a closed store "
 			       "yet: write a token from `paxfs access grant` into it", n->dir.path);
-	if (is_closed(n) && !has_cluster_key(n) && !g->token.secret && (lost || !err))
+	if (is_closed(n) && !has_cluster_key(n) && !g->token.secret && (lost || !err)) {
+		n->failure = KV_FAILED_KEYLESS;
 		return msg_set(m, ERR_IDENTITY,
 			       "the store is closed, and %s/%s does not hold its key: restore that "
-			       "file, or " KV_ADVICE_TOKEN,
+			       "file, or give --token-file with a token from `paxfs access grant`",
 			       n->dir.path, DATADIR_KEY);
+	}
 	if (err)
 		g->keys = (struct kv_keyfile){.key = net_secret_random()};
 	if (lost)

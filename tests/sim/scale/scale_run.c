@@ -74,7 +74,7 @@ static void node_main(void *arg)
 	cfg.dir = mem_must_printf("/sim/%s", sim_disk_name(p->machine.disk));
 	cfg.segment_bytes = SEGMENT_BYTES;
 	must(loop_new(&p->loop, &m), m.text);
-	must(kv_node_start(&cfg, p->loop, &p->node, &m), m.text);
+	must(kv_node_start(&cfg, p->loop, &p->node, NULL, &m), m.text);
 	loop_run(p->loop);
 }
 

@@ -26,6 +26,17 @@ test_nodes_by_hand() {
 	grep 'kept /data' "$T/said"
 	for i in 1 2 3; do on n$i "rm -rf /etc/paxfs/{keys,node-$i.conf}"; done
 }
+test_files_of_root_get_advice() {
+	local node='runuser -u paxfs -- paxfs node --id 1 --listen 127.0.0.1:0 --data /hand' files
+	on n1 'install -d -o paxfs /hand; mkfifo /ready
+		paxfs node --id 1 --listen 127.0.0.1:0 --data /hand --ready-fd 9 9>/ready &
+		read -r _ </ready; kill $!; wait $!'
+	for files in node 'engine/*'; do
+		on n1 "chown -R paxfs: /hand; chown root /hand/$files; chmod 600 /hand/$files"
+		refuses n1 'chown -R paxfs: /hand' "timeout 30 $node"
+	done
+	on n1 'rm -r /hand /ready'
+}
 test_mistakes_install_nothing() {
 	refuses n1 'use sudo' runuser -u nobody paxfs setup
 	refuses n1 'not an empty directory' paxfs setup --data /var/log

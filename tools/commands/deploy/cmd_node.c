@@ -69,6 +69,7 @@ struct node_run {
 	struct node_args args;
 	struct loop *loop;
 	struct kv_node *node;
+	enum kv_node_failure failure;
 	struct serve *serve;
 	struct recorder *recorder;
 	struct exporter *exporter;
@@ -340,7 +341,7 @@ static int start_with_names(struct node_run *r, struct msg *m)
 	if (a->cfg.look_up && !a->cfg.join)
 		a->cfg.join = "";
 	mem_free(named);
-	return kv_node_start(&a->cfg, r->loop, &r->node, m);
+	return kv_node_start(&a->cfg, r->loop, &r->node, &r->failure, m);
 }
 
 static int start_node(struct node_run *r, struct msg *m)
@@ -376,10 +377,11 @@ static int start(struct node_run *r)
 		r->board = board_new(loop_env(r->loop), r->args.slow_ns);
 		board_attach(r->board, &r->args.cfg, &r->topics, &r->node);
 		err = start_node(r, &m);
-		node_data_advise_owner(r->args.cfg.dir, &m);
+		node_data_advise_owner(r->args.cfg.dir, err, &m);
 	}
 	if (err)
-		return node_successor_advise(r->args.cfg.dir, m.text[0] ? m.text : err_text(err));
+		return node_successor_advise(r->args.cfg.dir, r->failure,
+					     m.text[0] ? m.text : err_text(err));
 	r->args.cfg.id = kv_node_id(r->node);
 	tag_log(r->args.cfg.id);
 	exporter_add_node(r->exporter, r->node, &r->topics);

@@ -247,12 +247,13 @@ int node_data_become_owner(const char *dir, bool mounts)
 	return CLI_OK;
 }
 
-void node_data_advise_owner(const char *dir, struct msg *m)
+/* The engine reports a refusal as ERR_IO. */
+void node_data_advise_owner(const char *dir, int err, struct msg *m)
 {
-	const struct passwd *user =
-		strcasestr(m->text, strerror(EACCES)) ? service_user_of(dir) : NULL;
+	bool is_denied = err == ERR_ACCESS || (err == ERR_IO && root_ran_last(dir));
+	const struct passwd *user = is_denied ? service_user_of(dir) : NULL;
 
-	if (!user || user->pw_uid != geteuid() || strstr(m->text, "`chown "))
+	if (!user || user->pw_uid != geteuid())
 		return;
 	msg_add(m, "; if root has made files there, ");
 	add_chown(dir, m);

@@ -35,7 +35,7 @@ int node_data_delete_blocks(int dir_fd, const char *link, uid_t uid, struct msg 
  * service could not open root's files. It stays root if it @mounts, or if root has already run the
  * node. Returns an exit code, and has told any failure. */
 int node_data_become_owner(const char *dir, bool mounts);
-void node_data_advise_owner(const char *dir, struct msg *m); /* adds to a failure of the start */
+void node_data_advise_owner(const char *dir, int err, struct msg *m); /* adds to a failed start's @m */
 
 /* Fails with advice if this process is the service of `setup` or `join`, and @dir has lost its node.
  * Returns an exit code. */

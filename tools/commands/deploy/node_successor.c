@@ -16,6 +16,7 @@
 #include "tools/cli/passes.h"
 #include "tools/cli/steering.h"
 #include "tools/commands/deploy/node_data.h"
+#include "tools/local/local.h"
 
 /* ---- the store ---- */
 
@@ -210,23 +211,21 @@ bool node_successor_follows(struct kv_node_config *cfg, int start_err, struct no
 	return follows;
 }
 
-int node_successor_advise(const char *dir, const char *failure)
+int node_successor_advise(const char *dir, enum kv_node_failure failure, const char *why)
 {
-	const char *advice = strstr(failure, KV_ADVICE_REPLACE);
 	char full[PATH_MAX], *quoted = caller_quoted(realpath(dir, full) ? full : dir);
 
-	if (advice)
+	if (failure == KV_FAILED_REPLACEABLE)
 		(void)cli_error(CLI_FAILED,
-				"%.*s" KV_ADVICE_REPLACE "run `touch %s/%s"
-				"`, and its next start joins as a new node",
-				(int)(advice - failure), failure, quoted, DATADIR_ORDER);
-	else if (strstr(failure, KV_ADVICE_TOKEN))
+				"%s" LOCAL_REPLACE_IT "run `touch %s/%s`, and its next start joins as a "
+				"new node", why, quoted, DATADIR_ORDER);
+	else if (failure == KV_FAILED_KEYLESS)
 		(void)cli_error(CLI_FAILED,
-				"%s; or run `paxfs access grant node key-%lld >%s/%s"
-				"` as an admin, and its next start gets a new key",
-				failure, (long long)time(NULL), quoted, DATADIR_TOKEN);
+				"%s; or run `paxfs access grant node key-%lld >%s/%s` as an admin, and "
+				"its next start gets a new key",
+				why, (long long)time(NULL), quoted, DATADIR_TOKEN);
 	else
-		(void)cli_error(CLI_FAILED, "%s", failure);
+		(void)cli_error(CLI_FAILED, "%s", why);
 	mem_free(quoted);
 	return CLI_FAILED;
 }

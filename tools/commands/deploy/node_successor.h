@@ -19,6 +19,6 @@ int node_successor_prepare(struct kv_node_config *cfg, struct node_successor *ou
  * True: start again. It has told any failure. */
 bool node_successor_follows(struct kv_node_config *cfg, int start_err, struct node_successor *out);
 /* Tells why the node in @dir has not started, and any command that replaces it. CLI_FAILED. */
-int node_successor_advise(const char *dir, const char *failure);
+int node_successor_advise(const char *dir, enum kv_node_failure failure, const char *why);
 
 #endif

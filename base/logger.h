@@ -10,6 +10,8 @@
 
 #include "base/msg.h"
 
+#define LOG_INFO_MARK "Z info " /* tells such a line in the log of a child */
+
 enum log_level { LOG_DEBUG_, LOG_INFO_, LOG_WARN_, LOG_ERROR_ };
 
 int logger_level_parse(const char *s, enum log_level *out); /* debug info warn error; ERR_INVAL */

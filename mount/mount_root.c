@@ -12,6 +12,7 @@
 
 #include "base/err.h"
 #include "mount/mount_calls.h"
+#include "mount/mount_refusal.h"
 #include "mount/views/mount_views.h"
 
 struct limit {
@@ -56,7 +57,7 @@ static int find_top(struct mount *mt, struct fs *fs)
 		else
 			why = S_ISLNK(a->mode) ? "a symbolic link; name its target"
 					       : "not a directory";
-		return msg_set(mt->msg, err ? err : ERR_NOT_DIR, "option subdir: %.*s: %s",
+		return msg_set(mt->msg, err ? err : ERR_NOT_DIR, MOUNT_NO_SUBDIR "%.*s: %s",
 			       (int)(at + n - path), path, why);
 	}
 	mt->top = mt->calls->busy.root = a->ino;

@@ -18,6 +18,7 @@
 #include "base/mono_clock.h"
 #include "base/u64.h"
 #include "mount/handover/anchor.h"
+#include "mount/mount_refusal.h"
 
 #define ANSWER_MS  5000
 #define NEW_POD_NS (60 * NS_PER_S) /* for a pod to start; cache=fsync has a session of only 10 s */
@@ -57,7 +58,7 @@ static bool send_mount(const struct anchor *a, int socket, const char *text)
 /* Why the server has not paused, without the advice for `paxfs mount --upgrade`. */
 static const char *refusal(struct anchor *a)
 {
-	char *advice = strstr(a->server.why.text, ", or abort it with --force");
+	char *advice = strstr(a->server.why.text, MOUNT_OR_FORCE);
 
 	if (advice)
 		*advice = '\0';

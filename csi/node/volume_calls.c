@@ -20,6 +20,7 @@
 #include "csi/mounts/staged.h"
 #include "csi/node/fs_group.h"
 #include "csi/node/volume_request.h"
+#include "mount/mount_refusal.h"
 #include "mount/mount_row.h"
 #include "mount/mount_type.h"
 
@@ -81,7 +82,7 @@ static int stage(struct grpc_call *call, const struct volume_request *r)
 	if (err == ERR_EXISTS)
 		return msg_wrap(&call->error, err, "the pods of one node need the same mount options");
 	/* A host name or a key file may be missing, too. */
-	if ((err == ERR_NOT_FOUND || err == ERR_NOT_DIR) && strstr(call->error.text, "option subdir"))
+	if ((err == ERR_NOT_FOUND || err == ERR_NOT_DIR) && strstr(call->error.text, MOUNT_NO_SUBDIR))
 		return ERR_NOT_FOUND;
 	return err ? ERR_IO : 0;
 }

@@ -20,6 +20,7 @@
 #include "mount/handover/anchor_link.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_takeover.h"
+#include "mount/mount_refusal.h"
 #include "mount/views/mount_views.h"
 
 #define LOOK_NS	       NS_PER_MS
@@ -197,7 +198,7 @@ static int drain(struct mount *mt, bool hurries, struct msg *m)
 static void await_transaction(struct mount *mt, struct mount_view *v, bool logs, struct msg *m)
 {
 	msg_set(m, ERR_BUSY, "transaction %" PRIu64 " of user %u is %s", v->id, v->uid,
-		v->state == VIEW_OPEN ? "open: end it, or abort it with --force"
+		v->state == VIEW_OPEN ? "open: end it" MOUNT_OR_FORCE
 				      : "ending: try again afterwards");
 	mount__unpause(mt);
 	fs_hurry(mt->fs); /* the queue must stay short */

@@ -17,6 +17,7 @@
 #include "base/crc32c.h"
 #include "base/env.h"
 #include "base/err.h"
+#include "base/logger.h"
 #include "base/mem.h"
 #include "base/mono_clock.h"
 #include "base/proc.h"
@@ -263,7 +264,7 @@ static void last_log_line(const char *path, off_t from, char *out, size_t size)
 	(void)fseeko(f, from, SEEK_SET);
 	while (fgets(line, sizeof(line), f))
 		if (line[0] != '\n' &&
-		    !(strstr(line, "Z info ") && strncmp(out, "paxfs: ", 7) == 0))
+		    !(strstr(line, LOG_INFO_MARK) && strncmp(out, "paxfs: ", 7) == 0))
 			snprintf(out, size, "%.*s", (int)size - 1, line);
 	fclose(f);
 	out[strcspn(out, "\n")] = '\0';

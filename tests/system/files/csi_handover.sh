@@ -159,6 +159,7 @@ test_a_transaction_delays_an_update() {
 	transaction_start
 	node_run node2
 	logs node2 'cannot upgrade .* transaction .* is open'
+	if grep -e --force "$T/data/pod.node2.log"; then die "the driver has no such option"; fi
 	if is_ready node2; then die "it is ready"; fi
 	mkdir "$B/served"
 	transaction_end

@@ -71,6 +71,19 @@ static void a_line_has_time_level_tag_and_text(void)
 	mem_free(text);
 }
 
+static void the_mark_tells_an_info_line(void)
+{
+	char *text;
+
+	log_warn("first");
+	log_error("second");
+	log_info("third");
+	text = log_text();
+	CHECK_INT_EQ(count_of(text, LOG_INFO_MARK), 1);
+	CHECK_CONTAINS(text, LOG_INFO_MARK " third");
+	mem_free(text);
+}
+
 static void only_the_journal_gets_priorities(void)
 {
 	char stream[48], *text;
@@ -329,6 +342,7 @@ static void die_writes_one_line_and_aborts(void)
 
 static const struct check_test tests[] = {
 	TEST(a_line_has_time_level_tag_and_text),
+	TEST(the_mark_tells_an_info_line),
 	TEST(only_the_journal_gets_priorities),
 	TEST(levels_below_the_minimum_are_dropped),
 	TEST(level_names_are_parsed),

@@ -20,6 +20,7 @@
 #include "base/address_list.h"
 #include "base/child.h"
 #include "base/err.h"
+#include "base/logger.h"
 #include "base/mem.h"
 #include "kv/datadir/block_dir.h"
 #include "kv/site.h"
@@ -424,7 +425,7 @@ static int tell_log(const struct setup *s, FILE *log)
 
 	(void)fseek(log, 0, SEEK_SET);
 	while (fgets(line, sizeof(line), log))
-		if (!strstr(line, "Z info "))
+		if (!strstr(line, LOG_INFO_MARK))
 			fputs(line, stderr);
 	return cli_error(CLI_FAILED, "the node has not %s%s; the same command tries again",
 			 s->token_file ? "joined the store at " : "started", s->token.endpoints);

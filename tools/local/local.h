@@ -28,6 +28,7 @@ struct local_run {
 	char *refused_mount;	       /* where the machine allowed no mount, or NULL; owned */
 	struct msg refusal;	       /* why */
 	bool mounted, interrupted, standby;
+	bool spared[NODES_MAX];	       /* by id: the last round of starts found it running */
 	uint32_t started[LOCAL_NODES_MAX + 1], started_count; /* ids; 0: the mount */
 };
 void local_run_release(struct local_run *u);

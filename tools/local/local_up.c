@@ -12,12 +12,14 @@
 
 #include "admin/cluster_init.h"
 #include "base/err.h"
+#include "base/list.h"
 #include "base/mem.h"
 #include "mount/mount.h"
 #include "mount/mount_refusal.h"
 #include "observe/exporter.h"
 #include "tools/cli/caller.h"
 #include "tools/ask/census.h"
+#include "tools/ask/interrupt.h"
 #include "tools/cli/cli_admin.h"
 #include "tools/local/local.h"
 #include "tools/local/local_metrics.h"
@@ -25,6 +27,7 @@
 
 #define START_NS   (60 * NS_PER_S)
 #define STOP_NS	   (15 * NS_PER_S)
+#define LOOK_NS	   (100 * NS_PER_MS)
 #define PORT_TRIES 4u /* for metrics; then the process starts without them */
 
 /* ---- processes ---- */
@@ -114,6 +117,7 @@ static int start(struct local_run *u, uint32_t id, bool useful, const char **arg
 
 	if (runs && useful && !process_stopping(pid)) {
 		err = process_frozen(runs) ? resume(runs, id, m) : 0;
+		u->spared[id] = true;
 		goto out;
 	}
 	if (runs)
@@ -259,6 +263,37 @@ static void follow_roster(struct cli_session *cs, struct local_store *s)
 	census_free(c);
 }
 
+/* A node that another program has told to stop looks like a sound one, until it ends. */
+static bool spared_node_has_ended(const struct local_run *u)
+{
+	bool has_ended = false;
+
+	for (uint32_t i = 0; i < u->store.node_count && !has_ended; i++) {
+		char *pid = local_store_pid_path(&u->store, u->store.nodes[i].id);
+
+		has_ended = u->spared[u->store.nodes[i].id] && !process_running(pid);
+		mem_free(pid);
+	}
+	return has_ended;
+}
+
+struct lookout {
+	struct env_timer timer;
+	struct env *env;
+	const struct local_run *run;
+	struct fiber *waiter;
+};
+
+static void look_out(struct env_timer *t)
+{
+	struct lookout *l = container_of(t, struct lookout, timer);
+
+	if (spared_node_has_ended(l->run))
+		fiber_interrupt(l->waiter);
+	else
+		env_timer_set(l->env, t, env_mono_ns(l->env) + LOOK_NS);
+}
+
 static int run_init(struct cli_session *cs, void *ctx)
 {
 	struct local_run *u = ctx;
@@ -269,9 +304,15 @@ static int run_init(struct cli_session *cs, void *ctx)
 					 .owner = caller_cred()};
 	struct cluster_init_result res;
 	struct msg m = {""};
+	struct lookout l = {{.fire = look_out}, loop_env(cs->loop), u, fiber_self()};
 	struct cli_admin a;
-	int err = cluster_init(cli_admin_of(&a, cs), cs->endpoints, &o, &res, &m);
+	int err;
 
+	env_timer_set(l.env, &l.timer, env_mono_ns(l.env) + LOOK_NS);
+	err = cluster_init(cli_admin_of(&a, cs), cs->endpoints, &o, &res, &m);
+	env_timer_cancel(l.env, &l.timer);
+	if (!interrupt_came() && spared_node_has_ended(u))
+		return CLI_OK; /* the caller starts it, and comes again */
 	if (!err && res.existed)
 		follow_roster(cs, &u->store);
 	u->interrupted = fiber_interrupted() || err == ERR_INTERRUPTED;
@@ -306,6 +347,7 @@ int local_start_nodes(struct local_run *u, struct msg *m)
 	int err = local_store_save(s, m);
 	char *endpoints;
 
+	memset(u->spared, 0, sizeof(u->spared));
 	for (uint32_t i = 0; i < s->node_count && !err; i++) {
 		if (!local_store_has_lost(s, s->nodes[i].id))
 			err = start_node(u, &s->nodes[i], m);
@@ -321,11 +363,14 @@ int local_start_nodes(struct local_run *u, struct msg *m)
 int local_start_all(struct local_run *u, struct msg *m)
 {
 	struct local_store *s = &u->store;
-	int err = local_start_nodes(u, m), rc;
+	int rc;
 
-	if (err)
-		return cli_exit_code(err);
-	rc = initialise(u);
+	do {
+		u->mounted = u->mounted && local_store_mount_runs(s); /* that node may have had it */
+		rc = cli_exit_code(local_start_nodes(u, m));
+		if (rc == CLI_OK)
+			rc = initialise(u);
+	} while (rc == CLI_OK && spared_node_has_ended(u));
 	if (rc == CLI_OK && s->mount && !local_store_embedded(s))
 		rc = cli_exit_code(start_mount(u, m));
 	u->mounted |= rc == CLI_OK && s->mount;

@@ -216,6 +216,29 @@ test_an_interrupted_start_can_be_repeated() {
 			$(sed -n "$(($(wc -l <"$T/points") * at / 5))p" "$T/points")
 	done
 }
+# A stopping node no longer answers, but its process lasts for a while. Here, tail plays that process.
+test_up_starts_a_node_that_was_just_stopping() {
+	local data=$T/stopping node pid up
+	"$PAXFS" local up --data "$data" --nodes 3 --groups 1
+	"$PAXFS" put --endpoints "$(cat "$data/endpoints")" key kept
+	for node in 2 3; do
+		pid=$(cut -d' ' -f1 "$data/n$node.pid")
+		kill "$pid"
+		until_true 30 gone "$pid"
+	done
+	timeout 120 tail -f /dev/null 3>&- &
+	pid=$!
+	echo "$pid $(cut -d' ' -f22 "/proc/$pid/stat")" >"$data/n2.pid"
+	: >"$data/n3.log"
+	"$PAXFS" local up --data "$data" &
+	up=$!
+	until_true 30 grep 'node 3 listens' "$data/n3.log" # so `up` has passed node 2
+	until_true 30 "$PAXFS" get --endpoints "$(cat "$data/endpoints")" key
+	kill "$pid"
+	wait "$up"
+	[ "$(grep -c 'node 2 listens' "$data/n2.log")" = 2 ]
+	"$PAXFS" local down --data "$data"
+}
 waits_for_a_process() { find "/proc/$1/fd" -lname '*pidfd*' | grep -q .; }
 # The kernel gives the number of a finished connection to the next mount.
 test_down_cuts_no_other_mount() {

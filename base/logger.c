@@ -33,17 +33,6 @@ static int out_fd = STDERR_FILENO;
 static char out_path[PATH_MAX]; /* of out_fd, from the root; "" for stderr */
 static void (*keeper)(const char *line, size_t len);
 
-int logger_level_parse(const char *s, enum log_level *out)
-{
-	for (int i = LOG_DEBUG_; i <= LOG_ERROR_; i++) {
-		if (strcmp(s, level_names[i]) == 0) {
-			*out = (enum log_level)i;
-			return 0;
-		}
-	}
-	return ERR_INVAL;
-}
-
 void logger_set_level(enum log_level min)
 {
 	atomic_store_explicit(&level_min, (int)min, memory_order_relaxed);

@@ -14,7 +14,6 @@
 
 enum log_level { LOG_DEBUG_, LOG_INFO_, LOG_WARN_, LOG_ERROR_ };
 
-int logger_level_parse(const char *s, enum log_level *out); /* debug info warn error; ERR_INVAL */
 void logger_set_level(enum log_level min);
 void logger_set_tag(const char *tag); /* e.g. "node=2"; copied; NULL for none */
 int logger_open(const char *path, struct msg *m); /* append to a file instead of stderr; reopens */

@@ -248,7 +248,6 @@ void kv_replica_cleared(struct kv_replica *r, const struct kv_time *t);
 uint64_t kv_replica_deadline(const struct kv_replica *r); /* mono; when to call kv_replica_tick */
 uint32_t kv_replica_group(const struct kv_replica *r);
 void *kv_replica_user(const struct kv_replica *r);
-struct kv_apply *kv_replica_apply(const struct kv_replica *r);
 bool kv_replica_serving(const struct kv_replica *r);
 uint32_t kv_replica_leader(const struct kv_replica *r, uint64_t now_ns); /* 0: unknown */
 void kv_replica_status(const struct kv_replica *r, uint64_t now_ns, struct paxos_status *out);

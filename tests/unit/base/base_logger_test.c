@@ -110,7 +110,6 @@ static void only_the_journal_gets_priorities(void)
 
 static void levels_below_the_minimum_are_dropped(void)
 {
-	enum log_level level = LOG_ERROR_;
 	char *text;
 
 	log_debug("one");
@@ -118,8 +117,7 @@ static void levels_below_the_minimum_are_dropped(void)
 	logger_set_level(LOG_ERROR_);
 	log_warn("three");
 	log_error("four");
-	CHECK_OK(logger_level_parse("debug", &level));
-	logger_set_level(level);
+	logger_set_level(LOG_DEBUG_);
 	log_debug("five");
 	text = log_text();
 	CHECK_NULL(strstr(text, "one"));
@@ -128,21 +126,6 @@ static void levels_below_the_minimum_are_dropped(void)
 	CHECK_CONTAINS(text, "error four\n");
 	CHECK_CONTAINS(text, "debug five\n");
 	mem_free(text);
-}
-
-static void level_names_are_parsed(void)
-{
-	enum log_level level = LOG_DEBUG_;
-
-	CHECK_OK(logger_level_parse("info", &level));
-	CHECK_INT_EQ(level, LOG_INFO_);
-	CHECK_OK(logger_level_parse("warn", &level));
-	CHECK_INT_EQ(level, LOG_WARN_);
-	CHECK_OK(logger_level_parse("error", &level));
-	CHECK_INT_EQ(level, LOG_ERROR_);
-	CHECK_ERR(logger_level_parse("loud", &level), ERR_INVAL);
-	CHECK_ERR(logger_level_parse("", &level), ERR_INVAL);
-	CHECK_INT_EQ(level, LOG_ERROR_); /* untouched on failure */
 }
 
 static void an_event_is_one_line(void)
@@ -345,7 +328,6 @@ static const struct check_test tests[] = {
 	TEST(the_mark_tells_an_info_line),
 	TEST(only_the_journal_gets_priorities),
 	TEST(levels_below_the_minimum_are_dropped),
-	TEST(level_names_are_parsed),
 	TEST(an_event_is_one_line),
 	TEST(long_lines_are_cut_and_say_so),
 	TEST(reopening_follows_a_rotated_file),

@@ -47,9 +47,9 @@
 	X(flush_before, "LF", "load", "the engine is about to be flushed")                         \
 	X(flush_after, "LF", "load", "the engine is flushed, the log not cut")                     \
 	X(peers_before_rename, "LF", "load", "peers.tmp is on disk, peers is the old one")         \
-	X(peers_after_rename, "LF", "load", "peers is new, its directory not synced")              \
+	X(peers_after_rename, "LF", "load", "peers is new, its copy is not")                       \
 	X(node_before_rename, "N", "init", "node.tmp is on disk, there is no file node")           \
-	X(node_after_rename, "N", "init", "the file node is there, its directory not synced")      \
+	X(node_after_rename, "N", "init", "the file node is there, its copy is not")               \
 	X(cluster_before_rename, "N", "init", "cluster.tmp is on disk: not initialised")           \
 	X(cluster_after_rename, "N", "init", "cluster is there: initialised, nothing else is")     \
 	/* snapshots */                                                                            \

@@ -238,6 +238,12 @@ enum datadir_state datadir_state(const char *path)
 	return DATADIR_IS_EMPTY;
 }
 
+bool datadir_has_lost_node(const char *path)
+{
+	return datadir_state(path) != DATADIR_IS_BEING_REPLACED && !datadir_holds(path, DATADIR_NODE) &&
+	       !datadir_holds(path, DATADIR_NODE_COPY);
+}
+
 /* ---- opening ---- */
 
 static int make_directories(const char *path, bool *made, struct msg *m)

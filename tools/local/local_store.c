@@ -77,11 +77,13 @@ bool local_store_is_marked(const struct local_store *s)
 
 bool local_store_has_lost(const struct local_store *s, uint32_t id)
 {
+	char *dir = local_store_node_dir(s, id);
+	bool has_lost = false;
+
 	for (uint32_t i = 0; i < s->node_count; i++)
-		if (s->nodes[i].id == id && s->nodes[i].address[0])
-			return local_store_state(s, id) == DATADIR_IS_EMPTY &&
-			       (s->changed || local_store_is_marked(s));
-	return false;
+		has_lost |= s->nodes[i].id == id && s->nodes[i].address[0] && datadir_has_lost_node(dir);
+	mem_free(dir);
+	return has_lost && (s->changed || local_store_is_marked(s));
 }
 
 void local_store_change(struct local_store *s)

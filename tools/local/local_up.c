@@ -118,6 +118,8 @@ static int start(struct local_run *u, uint32_t id, bool useful, const char **arg
 	if (runs && useful && !process_stopping(pid)) {
 		err = process_frozen(runs) ? resume(runs, id, m) : 0;
 		u->spared[id] = true;
+		for (uint32_t i = 0; i < u->started_count; i++) /* a node gets only one start */
+			u->spared[id] &= u->started[i] != id;
 		goto out;
 	}
 	if (runs)

@@ -37,10 +37,8 @@ static void enter(struct node_group *g)
 
 	kv_replica_set_side(g->replica, sides[f->stage], fork_keeps(f) ? UINT64_MAX : f->floor);
 	if (f->stage == FORK_KEPT) {
-		log_error("group=%u: DATADIR_FORKED: this copy has another history than other "
-			  "members. It has "
-			  "stopped, and is kept: see `paxfs health`",
-			  g->id);
+		log_error("group=%u: FORKED: this copy has another history than other members. It has "
+			  "stopped, and is kept: see `paxfs health`", g->id);
 		kv__fetch_cancel(g);
 		(void)kv__source_close(g);
 	} else if (f->stage == FORK_NONE) {

@@ -58,6 +58,9 @@ static int note_protected(struct kv_node *n, struct msg *m)
 	uint8_t bytes[4];
 
 	(void)mkdirat(n->dir.fd, DATADIR_ENGINE_ASIDE, 0700); /* else the write says why */
+	if (fsync(n->dir.fd) != 0)
+		return msg_set(m, err_from_errno(errno), "cannot sync %s: %s", n->dir.path,
+			       strerror(errno));
 	le32_put(bytes, limit);
 	return kv__dir_write(n, DATADIR_ENGINE_BLOCKS, slice_of(bytes, sizeof(bytes)), m);
 }
@@ -242,8 +245,8 @@ static int rebuild(struct kv_node *n, struct engine_config ec, struct msg *m)
 			return err;
 	if (err)
 		log_error("%s", m->text);
-	remove_tree(n, DATADIR_ENGINE_NEW); /* an interrupted rebuild holds the space that the next
-					       one needs */
+	/* An interrupted rebuild holds the space that the next one needs. */
+	remove_tree(n, DATADIR_ENGINE_NEW);
 	if (!load_broken(n) && n->engine && n->cfg.restart) {
 		log_warn("the engine runs without compaction until the other nodes can spare this one");
 		n->repair.broken = n->repair.rebuild_due = true;

@@ -239,6 +239,16 @@ test_up_starts_a_node_that_was_just_stopping() {
 	[ "$(grep -c 'node 2 listens' "$data/n2.log")" = 2 ]
 	"$PAXFS" local down --data "$data"
 }
+test_a_node_without_its_identity_keeps_no_other_down() {
+	local data=$T/nameless
+	"$PAXFS" local up --data "$data" --nodes 3 --groups 1
+	"$PAXFS" local down --data "$data"
+	rm "$data"/n2/node{,.copy}
+	"$PAXFS" local up --data "$data" 2>"$T/nameless.err"
+	grep 'node 2 has lost its directory' "$T/nameless.err"
+	"$PAXFS" put --endpoints "$(cat "$data/endpoints")" key value
+	"$PAXFS" local down --data "$data"
+}
 waits_for_a_process() { find "/proc/$1/fd" -lname '*pidfd*' | grep -q .; }
 # The kernel gives the number of a finished connection to the next mount.
 test_down_cuts_no_other_mount() {

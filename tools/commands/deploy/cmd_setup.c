@@ -103,7 +103,7 @@ static bool has_service(unsigned port, struct node_service *out)
 
 static int keep_service(struct setup *s, const struct node_service *old)
 {
-	bool is_lost = datadir_state(old->dir) == DATADIR_IS_EMPTY;
+	bool is_lost = datadir_has_lost_node(old->dir);
 
 	if (s->blocks && strcmp(s->node.blocks, old->blocks) != 0)
 		return cli_error(CLI_FAILED,

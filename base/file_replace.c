@@ -25,16 +25,22 @@ static int write_and_close(int fd, struct slice s)
 	return close(fd) != 0 && !error ? errno : error;
 }
 
+int file_sync(int dir, const char *path)
+{
+	int fd = openat(dir, path, O_RDONLY | O_CLOEXEC), error = fd < 0 || fsync(fd) != 0 ? errno : 0;
+
+	if (fd >= 0)
+		close(fd);
+	return error;
+}
+
 /* A plain name in an open directory needs no descriptor, which the process may lack. */
 static int sync_parent(int dir, const char *path)
 {
 	const char *slash = strrchr(path, '/');
 	char *parent = mem_must_printf("%.*s.", slash ? (int)(slash + 1 - path) : 0, path);
-	int fd = slash || dir == AT_FDCWD ? openat(dir, parent, O_RDONLY | O_CLOEXEC) : dir;
-	int error = fd < 0 || fsync(fd) != 0 ? errno : 0;
+	int error = slash || dir == AT_FDCWD ? file_sync(dir, parent) : fsync(dir) != 0 ? errno : 0;
 
-	if (fd >= 0 && fd != dir)
-		close(fd);
 	mem_free(parent);
 	return error;
 }

@@ -16,5 +16,6 @@ struct file_replace_options {
 /* @dir and @path as for openat(2). Returns 0 or an errno; either way the file is whole, and the
  * draft is gone. */
 int file_replace(int dir, const char *path, struct slice bytes, struct file_replace_options o);
+int file_sync(int dir, const char *path); /* a file or a directory; 0 or an errno */
 
 #endif

@@ -14,6 +14,7 @@
 #include "base/check.h"
 #include "base/disk_id.h"
 #include "base/err.h"
+#include "base/file_replace.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"
@@ -159,13 +160,8 @@ static int check_cells(const struct block_dir *b, const char *probed, struct msg
 /* The directory is on its disk before the link is. */
 static int make_link(const struct datadir *data, const struct block_dir *b, struct msg *m)
 {
-	int parent = openat(b->fd, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	int err = parent < 0 || fsync(parent) != 0 ? cannot("sync", b->path, m) : 0;
-
-	if (parent >= 0)
-		close(parent);
-	if (err)
-		return err;
+	if ((errno = file_sync(b->fd, "..")) != 0)
+		return cannot("sync", b->path, m);
 	(void)unlinkat(data->fd, DATADIR_BLOCKS_DRAFT, 0);
 	(void)unlinkat(data->fd, DATADIR_BLOCKS, AT_REMOVEDIR); /* only an empty one */
 	if (symlinkat(b->path, data->fd, DATADIR_BLOCKS_DRAFT) != 0 ||

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/file_replace.h"
 #include "base/mem.h"
 #include "base/thread.h"
 #include "tools/backup/backup_internal.h"
@@ -360,7 +361,7 @@ static int give_name(struct archive_output *o) /* 0, or -1 and errno */
 
 int archive_output_commit(struct archive_output *o, struct msg *m)
 {
-	int dir, err = hand_over(o, true, m);
+	int err = hand_over(o, true, m);
 
 	if (!err)
 		err = await_thread(o, m);
@@ -368,13 +369,8 @@ int archive_output_commit(struct archive_output *o, struct msg *m)
 		return err;
 	if (give_name(o) != 0)
 		return cannot("create", o->path, errno, m);
-	dir = open(o->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (dir < 0) /* one may write to it, but not read it */
-		return 0;
-	if (fsync(dir) != 0 && errno != EINVAL)
-		err = cannot("write to", o->dir, errno, m);
-	close(dir);
-	return err;
+	err = file_sync(AT_FDCWD, o->dir); /* one may write to it, but not read it */
+	return err && err != EINVAL && err != EACCES ? cannot("write to", o->dir, err, m) : 0;
 }
 
 void archive_output_free(struct archive_output *o)

@@ -10,6 +10,7 @@
 
 #include "base/check.h"
 #include "base/err.h"
+#include "base/file_replace.h"
 #include "base/mem.h"
 #include "base/u64.h"
 #include "tools/backup/archive_files.h"
@@ -174,13 +175,8 @@ static int open_newest(struct backup_dir *d, bool verifies, struct msg *m)
 
 static int sync_dir(const char *path, struct msg *m)
 {
-	int err, fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-
-	if (fd < 0)
-		return cannot("open", path, m);
-	err = fsync(fd) != 0 && errno != EINVAL ? cannot("write to", path, m) : 0;
-	close(fd);
-	return err;
+	errno = file_sync(AT_FDCWD, path);
+	return errno && errno != EINVAL ? cannot("write to", path, m) : 0;
 }
 
 static int sync_newest(const struct backup_dir *d, struct msg *m)

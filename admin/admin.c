@@ -1,7 +1,5 @@
 #include "admin/admin.h"
 
-#include <stdio.h>
-
 #include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -52,51 +50,30 @@ void admin__wait(struct admin *a, uint64_t timeout_ns, const struct msg *why)
 		a->host->on_wait(a, timeout_ns, why);
 }
 
-void admin__query_add(struct admin_query *q, const char *addresses)
-{
-	for (size_t len; *addresses; addresses += len + (addresses[len] == ',')) {
-		struct admin_answer *n;
-
-		len = strcspn(addresses, ",");
-		if (len == 0)
-			continue;
-		q->answers = mem_must_realloc(q->answers, sizeof(*n) * (q->count + 1));
-		n = &q->answers[q->count++];
-		*n = (struct admin_answer){.err = ERR_UNREACHABLE};
-		snprintf(n->address, sizeof(n->address), "%.*s", (int)len, addresses);
-	}
-}
-
-void admin__query_release(struct admin_query *q)
-{
-	for (uint32_t i = 0; i < q->count; i++)
-		buf_release(&q->answers[i].reply);
-	mem_free(q->answers);
-}
-
 /* ---- changes ---- */
 
 /* False: none that is left takes connections. */
 static bool ask_round(struct admin *a, const struct kv_roster *r, bool confirmed[NODES_MAX])
 {
-	struct admin_query q = {.type = KV_WHO, .wait_ns = ADMIN_ANSWER_NS};
+	const struct kv_question q = {a->transport, KV_WHO, .probes = true};
+	struct kv_answers all = {0};
 	bool hope = false;
 	struct kv_who who;
 
 	for (uint32_t i = 0; i < r->node_count; i++)
 		if (!confirmed[r->nodes[i].id])
-			admin__query_add(&q, r->nodes[i].address);
-	(void)a->host->ask_all(a, &q);
-	for (uint32_t i = 0; i < q.count; i++) {
-		const struct admin_answer *n = &q.answers[i];
+			kv_answers_add(&all, r->nodes[i].id, r->nodes[i].address);
+	(void)kv_ask_all(&q, ADMIN_ANSWER_NS, &all);
+	for (uint32_t i = 0; i < all.count; i++) {
+		const struct kv_answer *n = &all.of[i];
 
-		if (!n->err && kv_who_decode(buf_slice(&n->reply), &who) == 0 && who.node < NODES_MAX &&
+		if (!n->err && kv_who_decode(n->e.body, &who) == 0 && who.node < NODES_MAX &&
 		    who.roster_saved >= r->version)
 			confirmed[who.node] = true;
 		else
-			hope |= n->listens;
+			hope |= n->listens || !admin_is_unreachable(n->err);
 	}
-	admin__query_release(&q);
+	kv_answers_release(&all);
 	return hope;
 }
 

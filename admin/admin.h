@@ -3,27 +3,11 @@
 #ifndef PAXFS_ADMIN_ADMIN_H
 #define PAXFS_ADMIN_ADMIN_H
 
-#include "base/fiber.h"
+#include "kv/ask.h"
 #include "kv/client/trust.h"
 #include "kv/roster/access_call.h"
-#include "kv/wire.h"
 
 #define ADMIN_ANSWER_NS NS_PER_S /* for one node's answer */
-
-struct admin_answer {
-	char address[ADDRESS_SIZE_MAX];
-	int err;
-	bool listens; /* it takes connections */
-	char why[64]; /* with @err, for people: "connection refused" */
-	struct buf reply;
-};
-
-struct admin_query { /* the same call, without a body, to several nodes */
-	uint8_t type;
-	uint64_t wait_ns;
-	struct admin_answer *answers;
-	uint32_t count;
-};
 
 struct admin_self {
 	struct net_public key;
@@ -34,8 +18,6 @@ struct admin_self {
 struct admin;
 
 struct admin_host { /* what the program supplies */
-	/* Fills in each answer for its address, also before it returns ERR_INTERRUPTED. */
-	int (*ask_all)(struct admin *a, struct admin_query *q);
 	/* Who runs the procedure. Makes a key if there is none. */
 	int (*identify)(struct admin *a, struct admin_self *out, struct msg *m);
 	/* From now on the transport trusts @cluster alone, and so do later runs. */
@@ -80,8 +62,6 @@ char *admin_addresses(const struct kv_roster *r, uint32_t except);
 struct kv_pass *admin_add_pass(struct kv_access *to, const struct kv_pass *p);
 bool admin_is_unreachable(int err);
 
-void admin__query_add(struct admin_query *q, const char *addresses); /* comma-separated */
-void admin__query_release(struct admin_query *q);
 void admin__wait(struct admin *a, uint64_t timeout_ns, const struct msg *why);
 
 #endif

@@ -8,12 +8,12 @@
 
 /* ---- who is there ---- */
 
-static int take_visitors(struct cluster_close *c, const struct admin_answer *q)
+static int take_visitors(struct cluster_close *c, const struct kv_answer *q)
 {
 	struct kv_visitor *v = NULL;
 	uint32_t count = 0;
 
-	if (q->err || kv_visitors_decode(buf_slice(&q->reply), &v, &count) != 0)
+	if (q->err || kv_visitors_decode(q->e.body, &v, &count) != 0)
 		return msg_set(c->msg, ERR_CONDITION,
 			       "closing needs all nodes, but %s: %s; start it, or run "
 			       "`paxfs nodes replace ID --wait` and `paxfs nodes forget ID`",
@@ -26,29 +26,30 @@ static int take_visitors(struct cluster_close *c, const struct admin_answer *q)
 }
 
 /* Mounts inside nodes present the nodes' keys. */
-static int take_node_key(struct cluster_close *c, const struct admin_answer *q)
+static int take_node_key(struct cluster_close *c, const struct kv_answer *q)
 {
 	struct kv_who who;
 
-	if (!q->err && kv_who_decode(buf_slice(&q->reply), &who) == 0)
+	if (!q->err && kv_who_decode(q->e.body, &who) == 0)
 		for (uint32_t i = 0; i < c->visitor_count; i++)
 			c->visitors[i].stays |= net_public_same(&c->visitors[i].present.key, &who.key);
 	return 0;
 }
 
 static int ask_all(struct cluster_close *c, uint8_t type,
-		   int (*take)(struct cluster_close *c, const struct admin_answer *q))
+		   int (*take)(struct cluster_close *c, const struct kv_answer *q))
 {
-	struct admin_query q = {.type = type, .wait_ns = 5 * ADMIN_ANSWER_NS};
+	const struct kv_question q = {c->admin->transport, type, .probes = true};
+	struct kv_answers all = {0};
 	int err;
 
-	admin__query_add(&q, c->addresses);
-	err = c->admin->host->ask_all(c->admin, &q);
+	kv_answers_add_list(&all, c->addresses);
+	err = kv_ask_all(&q, 5 * ADMIN_ANSWER_NS, &all);
 	if (err)
 		msg_set(c->msg, err, "interrupted");
-	for (uint32_t i = 0; !err && i < q.count; i++)
-		err = take(c, &q.answers[i]);
-	admin__query_release(&q);
+	for (uint32_t i = 0; !err && i < all.count; i++)
+		err = take(c, &all.of[i]);
+	kv_answers_release(&all);
 	return err;
 }
 
@@ -144,11 +145,11 @@ static void adopt_sessions(struct cluster_close *c)
 /* ---- asking ---- */
 
 /* Anybody can add a node to an open store. */
-static int show_node(struct cluster_close *c, const struct admin_answer *q)
+static int show_node(struct cluster_close *c, const struct kv_answer *q)
 {
 	struct kv_who who;
 
-	if (q->err || kv_who_decode(buf_slice(&q->reply), &who) != 0)
+	if (q->err || kv_who_decode(q->e.body, &who) != 0)
 		return msg_set(c->msg, ERR_CONDITION, "%s does not show its key: try again", q->address);
 	if (c->hooks->on_node)
 		c->hooks->on_node(c, q->address, &who);

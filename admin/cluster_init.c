@@ -35,19 +35,19 @@ struct init_run {
 static int call_patiently(struct init_run *r, const char *address, uint8_t type,
 			  struct slice body, struct buf *reply)
 {
+	const struct kv_question q = {r->transport, type, body, .probes = true};
+	struct kv_answer a = {0};
 	int err;
 
-	for (;;) {
-		err = kv_client_admin(r->transport, r->env, address, type, body, 2 * NS_PER_S,
-				      reply);
-		if (!admin_is_unreachable(err))
-			return err;
-		msg_set(r->msg, err, "node at %s: %s", address, err_text(err));
-		if (env_mono_ns(r->env) >= r->deadline_ns)
-			return err;
-		if (fiber_sleep(20 * NS_PER_MS) != 0)
-			return ERR_INTERRUPTED;
+	while (admin_is_unreachable(err = kv_ask(&q, address, env_mono_ns(r->env) + 2 * NS_PER_S, &a))) {
+		msg_set(r->msg, err, "node at %s: %s", address, a.why);
+		if (env_mono_ns(r->env) >= r->deadline_ns || (err = fiber_sleep(20 * NS_PER_MS)) != 0)
+			break;
 	}
+	if (!err)
+		err = buf_set(reply, a.e.body);
+	kv_answer_release(&a);
+	return err;
 }
 
 static int decode_identity(struct identity *n, struct slice in)
@@ -85,6 +85,8 @@ static int identify(struct init_run *r, const char *endpoint)
 	if (!err)
 		err = decode_identity(n, buf_slice(&reply));
 	buf_release(&reply);
+	if (admin_is_unreachable(err))
+		return err;
 	if (err)
 		return msg_set(r->msg, err, "node at %s: %s", endpoint, err_text(err));
 	if (n->node.id == 0)

@@ -41,6 +41,9 @@ struct kv_transport {
 	/* Was @address called before, and has no connection now? May be NULL: never. */
 	bool (*is_down)(struct kv_transport *t, const char *address);
 
+	/* Set by the user to net_probe(), or NULL. For kv/ask.h. */
+	int (*probe)(const char *address, uint64_t deadline_ns, char why[64]);
+
 	/* Hears of each new session of its client. May be NULL. */
 	void (*set_session)(struct kv_transport *t, uint64_t client);
 

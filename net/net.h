@@ -147,4 +147,7 @@ void net_warn_of_loopback(const char *option, const char *address, const char *n
  * names. */
 int net_own_address(const char *listening, char out[256], struct msg *m);
 
+/* From a fiber: connects to @address, and hangs up. ERR_UNREACHABLE or ERR_INTERRUPTED, with @why. */
+int net_probe(const char *address, uint64_t deadline_ns, char why[64]);
+
 #endif

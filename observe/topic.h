@@ -5,9 +5,8 @@
 
 #include <jansson.h>
 
-#include "kv/layout.h"
+#include "kv/ask.h"
 #include "kv/node/node.h"
-#include "kv/transport.h"
 
 /* ---- the node's side, on its loop: topic.c ---- */
 
@@ -33,30 +32,12 @@ int topic_number(struct slice argument, uint32_t *number); /* an empty one leave
 
 /* ---- the caller's side, from a fiber: topic_ask.c ---- */
 
-struct topic_answer {
-	uint32_t node;
-	char address[ADDRESS_SIZE_MAX];
-	int err; /* ERR_UNSUPPORTED: an older paxfs; ERR_ACCESS; or that of the transport */
-	struct buf body;
-};
-
-struct topic_answers {
-	struct topic_answer *of; /* in the layout's order */
-	uint32_t count;
-};
-
-struct topic_way { /* all borrowed; the layout only until the call first blocks */
-	struct env *env;
-	struct kv_transport *transport;
-	const struct kv_layout *layout;
-	uint64_t wait_ns;
-};
-
-/* Asks all nodes at the same time. 0, also if none answers; ERR_INTERRUPTED. Release @out after both. */
-int topic_ask(const struct topic_way *w, const char *request, struct topic_answers *out);
-void topic_answers_release(struct topic_answers *a);
-json_t *topic_parse(struct slice text);		      /* the caller's; NULL: no JSON, or too deep */
-json_t *topic_json(const struct topic_answer *a);     /* the caller's; NULL: an error, or no JSON */
-json_t *topic_missing(const struct topic_answers *a); /* the caller's: [{node, address, why}] */
+/* Asks all nodes of @l, which it borrows only until it first blocks. Returns as kv_ask_all(), and @out
+ * always needs a release. ERR_UNSUPPORTED in an answer means an older paxfs. */
+int topic_ask(struct kv_transport *t, const struct kv_layout *l, const char *request, uint64_t wait_ns,
+	      struct kv_answers *out);
+json_t *topic_parse(struct slice text);		   /* the caller's; NULL: no JSON, or too deep */
+json_t *topic_json(const struct kv_answer *a);	   /* the caller's; NULL: an error, or no JSON */
+json_t *topic_missing(const struct kv_answers *a); /* the caller's: [{node, address, why}] */
 
 #endif

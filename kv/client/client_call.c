@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/trace.h"
 #include "base/u64.h"
+#include "kv/ask.h"
 #include "kv/client/client_internal.h"
 #include "kv/client/pusher.h"
 #include "net/net.h"
@@ -615,17 +616,13 @@ int kv__call_group_late(struct kv_client *c, uint32_t group, uint8_t type, struc
 int kv_client_admin(struct kv_transport *t, struct env *env, const char *address, uint8_t type,
 		    struct slice body, uint64_t timeout_ns, struct buf *reply)
 {
-	struct buf raw = BUF_INIT;
-	struct kv_envelope e;
-	int err = t->call(t, address, type, &body, 1, env_mono_ns(env) + timeout_ns, &raw);
+	const struct kv_question q = {t, type, .body = body};
+	struct kv_answer a = {0};
+	int err = kv_ask(&q, address, env_mono_ns(env) + timeout_ns, &a);
 
 	if (!err)
-		err = kv_envelope_decode(buf_slice(&raw), &e);
-	if (!err)
-		err = e.err;
-	if (!err)
-		err = buf_set(reply, e.body);
-	buf_release(&raw);
+		err = buf_set(reply, a.e.body);
+	kv_answer_release(&a);
 	return err;
 }
 

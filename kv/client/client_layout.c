@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/ask.h"
 #include "kv/client/client_internal.h"
 
 #define SEARCH_NS (250 * NS_PER_MS) /* between questions that may be in vain */
@@ -12,20 +13,14 @@
 static int fetch_layout(struct kv_client *c, const char *address, uint64_t deadline_ns,
 			struct kv_layout *out)
 {
-	struct buf reply = BUF_INIT;
-	struct kv_envelope e;
+	const struct kv_question q = {c->cfg.transport, .type = KV_MAP};
 	uint64_t until = env_mono_ns(c->cfg.env) + ATTEMPT_NS_MIN;
-	int err;
+	struct kv_answer a = {0};
+	int err = kv_ask(&q, address, until < deadline_ns ? until : deadline_ns, &a);
 
-	err = c->cfg.transport->call(c->cfg.transport, address, KV_MAP, NULL, 0,
-				     until < deadline_ns ? until : deadline_ns, &reply);
 	if (!err)
-		err = kv_envelope_decode(buf_slice(&reply), &e);
-	if (!err)
-		err = e.err;
-	if (!err)
-		err = kv_layout_decode(e.body, out);
-	buf_release(&reply);
+		err = kv_layout_decode(a.e.body, out);
+	kv_answer_release(&a);
 	return err;
 }
 

@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "kv/account.h"
+#include "kv/ask.h"
 #include "kv/capacity.h"
 #include "kv/client/client_internal.h"
 
@@ -28,23 +29,15 @@ struct space_call {
 	uint32_t teller;	 /* and the index of its node */
 };
 
-static int ask(struct space_call *s, uint32_t i, uint8_t type, const char *word, struct buf *reply)
+static int ask(struct space_call *s, uint32_t i, uint8_t type, const char *word, struct kv_answer *a)
 {
-	struct slice body = slice_str(word);
-	struct buf raw = BUF_INIT;
-	struct kv_envelope e;
-	int err = s->transport->call(s->transport, s->layout.nodes[i].address, type, &body, 1,
-				     env_mono_ns(s->env) + SPACE_NS, &raw);
+	const struct kv_question q = {s->transport, type, .body = slice_str(word)};
+	int err = kv_ask(&q, s->layout.nodes[i].address, env_mono_ns(s->env) + SPACE_NS, a);
 
-	if (!err)
-		err = kv_envelope_decode(buf_slice(&raw), &e);
-	if (!err)
-		err = e.err ? e.err : buf_set(reply, e.body);
-	if (!err && e.map_version > s->version_told) {
-		s->version_told = e.map_version;
+	if (!err && a->e.map_version > s->version_told) {
+		s->version_told = a->e.map_version;
 		s->teller = i;
 	}
-	buf_release(&raw);
 	return err;
 }
 
@@ -78,19 +71,19 @@ static void take_status(struct slice reply, struct disk *out)
 static int ask_node(void *ctx, uint32_t i)
 {
 	struct space_call *s = ctx;
-	struct buf reply = BUF_INIT;
+	struct kv_answer a = {0};
 	int err;
 
 	if (s->disks[i].asked)
 		return 0;
-	err = ask(s, i, KV_REPORT, KV_REPORT_SPACE, &reply);
-	if (err == ERR_UNSUPPORTED || (!err && !take_account(buf_slice(&reply), &s->disks[i]))) {
-		err = ask(s, i, KV_STATUS, KV_STATUS_SPACE, &reply);
+	err = ask(s, i, KV_REPORT, KV_REPORT_SPACE, &a);
+	if (err == ERR_UNSUPPORTED || (!err && !take_account(a.e.body, &s->disks[i]))) {
+		err = ask(s, i, KV_STATUS, KV_STATUS_SPACE, &a);
 		if (!err)
-			take_status(buf_slice(&reply), &s->disks[i]);
+			take_status(a.e.body, &s->disks[i]);
 	}
 	s->disks[i].asked = true;
-	buf_release(&reply);
+	kv_answer_release(&a);
 	return err == ERR_INTERRUPTED ? err : 0; /* a node that is down bounds nothing */
 }
 

@@ -1,40 +1,33 @@
 #include "kv/roster/access_call.h"
 
 #include "base/err.h"
-#include "kv/wire.h"
-
-struct answer {
-	struct buf reply;
-	struct kv_envelope e;
-};
+#include "kv/ask.h"
 
 static int ask(const struct kv_steer_route *route, const char *address, const struct kv_steer_frame *f,
-	       struct answer *a)
+	       struct kv_answer *a)
 {
-	int err = route->transport->call(route->transport, address, f->type, f->parts, f->part_count,
-					 route->deadline_ns, &a->reply);
+	const struct kv_question q = {route->transport, f->type, f->parts[0], f->parts[1],
+				      .probes = f->type == KV_WHO}; /* the first call to a node */
 
-	if (!err)
-		err = kv_envelope_decode(buf_slice(&a->reply), &a->e);
-	return err ? err : a->e.err;
+	return kv_ask(&q, address, route->deadline_ns, a);
 }
 
-static int finish(struct answer *a, int err, const char *address, struct msg *m)
+static int finish(struct kv_answer *a, int err, const char *address, struct msg *m)
 {
-	struct slice text = a->e.err && a->e.body.len ? a->e.body : slice_str(err_text(err));
+	struct slice text = slice_str(a->err && !a->e.err ? a->why : err_text(err));
 
+	if (a->e.err && a->e.body.len)
+		text = a->e.body;
 	if (err)
 		msg_set(m, err, "node at %s: %.*s", address, (int)text.len, (const char *)text.p);
-	if (a->reply.data)
-		explicit_bzero(a->reply.data, a->reply.len);
-	buf_release(&a->reply);
+	kv_answer_release(a);
 	return err;
 }
 
 int kv_who_call(const struct kv_steer_route *route, const char *address, struct kv_who *out,
 		struct msg *m)
 {
-	struct answer a = {0};
+	struct kv_answer a = {0};
 	int err = ask(route, address, &(struct kv_steer_frame){.type = KV_WHO}, &a);
 
 	return finish(&a, err ? err : kv_who_decode(a.e.body, out), address, m);
@@ -45,7 +38,7 @@ int kv_enrol_call(const struct kv_steer_route *route, const char *address,
 {
 	const struct kv_steer_frame f = {
 		KV_ENROL, {{cluster->bytes, NET_KEY_SIZE}, {creator->bytes, NET_KEY_SIZE}}, 2};
-	struct answer a = {0};
+	struct kv_answer a = {0};
 
 	return finish(&a, ask(route, address, &f, &a), address, m);
 }
@@ -53,7 +46,7 @@ int kv_enrol_call(const struct kv_steer_route *route, const char *address,
 int kv_secrets_call(const struct kv_steer_route *route, const char *address,
 		    struct net_secret **out, struct net_secret **former, struct msg *m)
 {
-	struct answer a = {0};
+	struct kv_answer a = {0};
 	int err = ask(route, address, &(struct kv_steer_frame){.type = KV_SECRET}, &a);
 
 	if (!err && former && a.e.body.len == (size_t)2 * NET_KEY_SIZE)
@@ -84,7 +77,7 @@ int kv_rotate_call(const struct kv_steer_route *route, const char *address,
 {
 	struct buf request = BUF_INIT;
 	struct kv_steer_frame f = rotation_frame(q, &request);
-	struct answer a = {0};
+	struct kv_answer a = {0};
 	int err;
 
 	if (secret)

@@ -1,8 +1,8 @@
 /* Who survives, and what each survivor has. Nothing here changes a node. */
 #include <stdio.h>
 
+#include "kv/ask.h"
 #include "kv/roster/rescue_internal.h"
-#include "kv/wire.h"
 
 #define LOOK_NS	 (2 * NS_PER_S) /* a node that is silent so long does not answer */
 #define PAUSE_NS (10 * NS_PER_MS)
@@ -13,19 +13,18 @@
 static int send_once(const struct kv_rescue *r, const char *address, const struct kv_rescue_request *q,
 		     uint64_t deadline_ns, struct buf *reply)
 {
-	struct buf request = BUF_INIT, raw = BUF_INIT;
-	struct kv_envelope e;
-	struct slice part;
+	struct buf request = BUF_INIT;
+	struct kv_answer a = {0};
 	int err;
 
 	kv_rescue_request_encode(&request, q);
 	buf_must(&request);
-	part = buf_slice(&request);
-	err = r->cfg.transport->call(r->cfg.transport, address, KV_RESCUE, &part, 1, deadline_ns, &raw);
-	if (!err && (err = kv_envelope_decode(buf_slice(&raw), &e)) == 0)
-		err = e.err || !reply ? e.err : buf_set(reply, e.body);
+	err = kv_ask(&(struct kv_question){r->cfg.transport, KV_RESCUE, .body = buf_slice(&request)},
+		     address, deadline_ns, &a);
+	if (!err && reply)
+		err = buf_set(reply, a.e.body);
 	buf_release(&request);
-	buf_release(&raw);
+	kv_answer_release(&a);
 	return err;
 }
 

@@ -2,8 +2,8 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "kv/ask.h"
 #include "kv/roster/steer.h"
-#include "kv/wire.h"
 
 #define ATTEMPT_NS (1 * NS_PER_S)
 #define PAUSE_NS   (20 * NS_PER_MS)
@@ -35,17 +35,16 @@ static void next_endpoint(struct search *s)
 	s->hops = 0;
 }
 
-static int ask(struct search *s, struct buf *reply, struct kv_envelope *e)
+/* 0: the node has let the caller in. Its own error is in the envelope. */
+static int ask(struct search *s, struct kv_answer *a)
 {
-	struct kv_transport *t = s->route->transport;
-	int err = t->call(t, s->address, s->frame->type, s->frame->parts, s->frame->part_count,
-			  env_mono_ns(s->route->env) + ATTEMPT_NS, reply);
+	const struct kv_steer_frame *f = s->frame;
+	const struct kv_question q = {s->route->transport, f->type, f->parts[0], .more = f->parts[1]};
+	int err = kv_ask(&q, s->address, env_mono_ns(s->route->env) + ATTEMPT_NS, a);
 
-	if (!err)
-		err = kv_envelope_decode(buf_slice(reply), e);
-	if (!err && e->err == ERR_ACCESS)
-		err = ERR_ACCESS;
-	if (!err && s->frame->type == KV_CLAIM && e->err == ERR_NOT_LEADER && !e->map_version)
+	if (a->e.err && a->e.err != ERR_ACCESS)
+		err = 0;
+	if (f->type == KV_CLAIM && a->e.err == ERR_NOT_LEADER && !a->e.map_version)
 		err = ERR_UNKNOWN_KEY; /* a refusal: all other answers tell a version */
 	if (!err)
 		s->refusals = 0;
@@ -97,18 +96,18 @@ static bool is_refused(const struct search *s)
 	return s->refusals >= turns;
 }
 
-static int search(struct search *s, struct buf *reply, struct buf *papers)
+static int search(struct search *s, struct kv_answer *a, struct buf *papers)
 {
-	struct kv_envelope e;
+	const struct kv_envelope *e = &a->e;
 	int err;
 
 	next_endpoint(s);
 	do {
-		if (ask(s, reply, &e) != 0)
+		if (ask(s, a) != 0)
 			next_endpoint(s);
-		else if (e.err == 0)
-			return buf_set(papers, e.body) ? msg_set(s->m, ERR_NOMEM, "out of memory") : 0;
-		else if ((err = take_error(s, &e)) != 0)
+		else if (e->err == 0)
+			return buf_set(papers, e->body) ? msg_set(s->m, ERR_NOMEM, "out of memory") : 0;
+		else if ((err = take_error(s, e)) != 0)
 			return err;
 		if (is_refused(s))
 			break;
@@ -124,12 +123,12 @@ static int send_frame(const struct kv_steer_route *route, const struct kv_steer_
 		      uint64_t step_ns, struct buf *answer, struct msg *m)
 {
 	struct search s = {.route = route, .frame = f, .rest = "", .verdict = ERR_UNREACHABLE, .m = m};
-	struct buf reply = BUF_INIT;
+	struct kv_answer a = {0};
 	int err;
 
 	s.step_ns = step_ns;
-	err = search(&s, &reply, answer);
-	buf_release(&reply);
+	err = search(&s, &a, answer);
+	kv_answer_release(&a);
 	return err;
 }
 

@@ -19,7 +19,7 @@ static json_t *text_json(const char *text)
 
 /* ---- nodes ---- */
 
-static bool is_older(const struct topic_answers *any, uint32_t id)
+static bool is_older(const struct kv_answers *any, uint32_t id)
 {
 	for (uint32_t i = 0; i < any->count; i++)
 		if (any->of[i].node == id)
@@ -52,7 +52,7 @@ static json_t *node_json(const struct census *c, const struct kv_roster_node *n,
 	return o;
 }
 
-json_t *console__nodes(const struct census *c, const struct topic_answers *any,
+json_t *console__nodes(const struct census *c, const struct kv_answers *any,
 		       json_t *const hosts[NODES_MAX])
 {
 	const struct kv_roster *r = &c->roster;
@@ -177,7 +177,7 @@ static void add_step(void *ctx, const struct kv_step *step, const struct kv_memb
 					     (json_int_t)step->bytes, "why", text_json(step->why)));
 }
 
-json_t *console__balancer(const struct census *c, const struct topic_answers *decisions)
+json_t *console__balancer(const struct census *c, const struct kv_answers *decisions)
 {
 	json_t *steps = json_array(), *decided = json_array();
 

@@ -5,6 +5,7 @@
 #include "base/fiber_group.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "net/net.h"
 #include "observe/console/console_internal.h"
 #include "observe/recording/chronicle.h"
 
@@ -68,6 +69,7 @@ static void asker_main(void *arg)
 		CHECK(kv_transport_net_new(c->loop, &c->way.transport) == 0);
 		kv_transport_net_guard(c->way.transport, kv_node_guard(c->way.node));
 		kv_transport_net_fail_fast(c->way.transport);
+		c->way.transport->probe = net_probe;
 	}
 	console__round(&c->way, &view);
 	interval = interval_ns(c);

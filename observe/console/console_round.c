@@ -32,21 +32,24 @@ struct round {
 	struct reach reach;
 	struct health health;
 	struct kv_space space;
-	struct topic_answers answers[QUESTIONS]; /* each in the roster's order */
-	uint64_t began_ns, vitals_ns;		 /* when the last of these came */
+	struct kv_answers answers[QUESTIONS]; /* each in the roster's order */
 };
 
 /* ---- asking ---- */
 
-static void ask(const struct console_way *w, struct topic_answer *a, uint8_t type, const char *body)
+static void ask(const struct console_way *w, struct kv_answer *a, uint8_t type, const char *body)
 {
-	a->err = kv_client_admin(w->transport, w->env, a->address, type, slice_str(body), WAIT_NS,
-				 &a->body);
+	const struct kv_question q = {w->transport, type, .body = slice_str(body)};
+
+	(void)kv_ask(&q, a->address, env_mono_ns(w->env) + WAIT_NS, a);
 }
 
 /* Asks only for the steps that the copy lacks, and one more. */
-static void ask_history(struct console_way *w, struct topic_answer *a)
+static int ask_history(void *ctx, uint32_t index)
 {
+	struct round *r = ctx;
+	struct console_way *w = r->way;
+	struct kv_answer *a = &r->answers[HISTORY].of[index];
 	struct console_past *p = w->pasts[a->node];
 	uint64_t lacking = TIMELINE_STEPS;
 	char request[32];
@@ -59,105 +62,83 @@ static void ask_history(struct console_way *w, struct topic_answer *a)
 	if (p->history.newest)
 		lacking = timeline_age_ns(&p->history, env_mono_ns(w->env)) / TIMELINE_STEP_NS;
 	if (lacking == 0)
-		return;
+		return 0;
 	snprintf(request, sizeof(request), "history %u", (unsigned)lacking + 1);
 	ask(w, a, KV_OBSERVE, request);
 	json = topic_json(a);
 	p->is_live = timeline_take(&p->history, json, env_mono_ns(w->env));
 	json_decref(json);
-}
-
-static void ask_old_node_again(const struct console_way *w, struct topic_answer *a)
-{
-	struct dec d;
-
-	dec_init(&d, buf_slice(&a->body));
-	if (dec_u32(&d) != KV_REPORT_ACCOUNT_LEVEL)
-		return;
-	buf_release(&a->body);
-	ask(w, a, KV_REPORT, KV_REPORT_ACCOUNT);
-}
-
-static int ask_one(void *ctx, uint32_t index)
-{
-	struct round *r = ctx;
-	uint32_t q = index % QUESTIONS;
-	struct topic_answer *a = &r->answers[q].of[index / QUESTIONS];
-
-	if (q == HISTORY) {
-		ask_history(r->way, a);
-		return 0;
-	}
-	ask(r->way, a, questions[q].type, questions[q].body);
-	if (q == REPORT && !a->err)
-		ask_old_node_again(r->way, a);
-	r->way->calls++;
-	r->way->bytes += a->body.len;
-	if (q == VITALS && !a->err)
-		r->vitals_ns = env_mono_ns(r->way->env);
-	if (q == HOST && !a->err) {
-		json_decref(r->way->hosts[a->node]);
-		r->way->hosts[a->node] = json_stringn((const char *)a->body.data, a->body.len);
-	}
 	return 0;
 }
 
-/* The two parts run at once, so that a silent node delays a round only once. */
+static int ask_old_node_again(void *ctx, uint32_t index)
+{
+	struct round *r = ctx;
+	struct kv_answer *a = &r->answers[REPORT].of[index];
+	struct dec d;
+
+	dec_init(&d, a->e.body);
+	if (!a->err && dec_u32(&d) == KV_REPORT_ACCOUNT_LEVEL)
+		ask(r->way, a, KV_REPORT, KV_REPORT_ACCOUNT);
+	return 0;
+}
+
+static int ask_question(struct round *r, enum question which)
+{
+	const struct kv_question q = {r->way->transport, questions[which].type,
+				      slice_str(questions[which].body), .probes = which == STATUS};
+	struct kv_answers *all = &r->answers[which];
+
+	(void)kv_ask_all(&q, WAIT_NS, all);
+	if (which == REPORT)
+		(void)kv_fan_out(all->count, ask_old_node_again, r);
+	for (uint32_t i = 0; i < all->count; i++) {
+		const struct kv_answer *a = &all->of[i];
+
+		r->way->bytes += a->e.body.len;
+		if (which == HOST && !a->err) {
+			json_decref(r->way->hosts[a->node]);
+			r->way->hosts[a->node] = json_stringn((const char *)a->e.body.p, a->e.body.len);
+		}
+	}
+	r->way->calls += all->count;
+	return 0;
+}
+
+/* The parts run at once, so that a silent node delays a round only once. */
 static int ask_part(void *ctx, uint32_t part)
 {
 	struct round *r = ctx;
 
-	if (part == 0)
-		return kv_fan_out(QUESTIONS * r->answers[REPORT].count, ask_one, r);
+	if (part < HISTORY)
+		return ask_question(r, part);
+	if (part == HISTORY)
+		return kv_fan_out(r->answers[HISTORY].count, ask_history, r);
 	r->way->calls += r->reach.layout.node_count;
 	return kv_capacity_ask(r->way->transport, r->way->env, &r->reach.layout, &r->space);
 }
 
-static void list_nodes(const struct kv_roster *roster, struct topic_answers *out)
+static void list_nodes(const struct kv_roster *roster, struct kv_answers *out)
 {
-	out->of = mem_must_alloc(sizeof(*out->of) * roster->node_count);
-	for (uint32_t i = 0; i < roster->node_count; i++) {
-		struct topic_answer *a = &out->of[out->count];
-
-		if (roster->nodes[i].state == KV_NODE_GONE)
-			continue;
-		a->node = roster->nodes[i].id;
-		a->err = ERR_NOMEM; /* if its fiber does not start */
-		memcpy(a->address, roster->nodes[i].address, sizeof(a->address));
-		out->count++;
-	}
+	for (uint32_t i = 0; i < roster->node_count; i++)
+		if (roster->nodes[i].state != KV_NODE_GONE)
+			kv_answers_add(out, roster->nodes[i].id, roster->nodes[i].address);
 }
 
 /* ---- judging ---- */
 
-static const char *why_silent(int err)
+static void take_node(struct round *r, const struct kv_answer *report, struct kv_answer *status)
 {
-	if (err == ERR_TIMEOUT)
-		return "no answer";
-	return err == ERR_REFUSED ? "connection refused" : err_text(err);
-}
+	int err = census_use_report(&r->census, report->node, report->err, report->e.body);
+	struct reach_node n;
 
-static void take_node(struct round *r, uint32_t index, json_t *all_vitals)
-{
-	const struct topic_answer *report = &r->answers[REPORT].of[index];
-	const struct topic_answer *status = &r->answers[STATUS].of[index];
-	const struct topic_answer *vitals = &r->answers[VITALS].of[index];
-	struct reach_node n = {.id = status->node, .address = status->address, .err = status->err};
-	int err = census_use_report(&r->census, n.id, report->err, buf_slice(&report->body));
-
-	n.vitals_err = health_take_vitals(all_vitals, vitals->err, buf_slice(&vitals->body));
-	if (!n.err && err != ERR_UNSUPPORTED)
-		n.err = err;
-	if (!n.err)
-		n.err = kv_node_status_decode(buf_slice(&status->body), &n.status);
-	if (!n.err && n.status.node != n.id)
-		n.err = ERR_IDENTITY;
-	if (n.err) {
-		snprintf(n.why, sizeof(n.why), "%s", why_silent(n.err));
+	if (!status->err && err != ERR_UNSUPPORTED)
+		kv_answer_fail(status, err);
+	reach_take_status(&n, status, status->address);
+	if (n.err)
 		memcpy(r->census.nodes[n.id].why, n.why, sizeof(n.why));
-	} else {
+	else
 		census_use_status(&r->census, &n.status);
-	}
 	if (kv_layout_node(&r->reach.layout, n.id)) /* else it has left, and holds nothing */
 		r->reach.nodes[r->reach.count++] = n;
 	else
@@ -167,18 +148,16 @@ static void take_node(struct round *r, uint32_t index, json_t *all_vitals)
 static void judge(struct round *r, struct console_view *out)
 {
 	uint32_t count = r->answers[REPORT].count;
-	json_t *vitals = json_array();
-	struct health_facts facts = {.reach = &r->reach,
-				     .census = &r->census,
-				     .vitals = vitals,
-				     .asking_ms = (r->vitals_ns - r->began_ns) / NS_PER_MS};
+	struct health_facts facts = {0};
+	json_t *vitals;
 
 	r->reach.nodes = mem_must_alloc(sizeof(*r->reach.nodes) * count);
 	for (uint32_t i = 0; i < count; i++)
-		take_node(r, i, vitals);
+		take_node(r, &r->answers[REPORT].of[i], &r->answers[STATUS].of[i]);
+	vitals = health_fill_facts(&facts, &r->reach, &r->census, &r->answers[VITALS],
+				   &r->way->elections);
 	json_object_set_new(out->common, "snapshots", health_snapshots_json(vitals));
 	json_object_set_new(out->common, "site", health_site_json(vitals));
-	facts.electing = health_is_electing(&r->way->elections, &r->reach, r->began_ns);
 	health_judge(&facts, &r->health);
 	json_object_set_new(out->common, "backup_known", json_boolean(r->health.backup_known));
 	json_object_set_new(out->common, "scrub", health_scrub_json(vitals));
@@ -194,12 +173,11 @@ static void survey(struct round *r, struct console_view *out)
 {
 	const struct census *c = &r->census;
 
-	r->began_ns = r->vitals_ns = env_mono_ns(r->way->env);
 	r->census.has_papers = true;
 	kv_roster_copy(&r->census.roster, kv_node_roster(r->way->node));
 	for (uint32_t q = 0; q < QUESTIONS; q++)
 		list_nodes(&c->roster, &r->answers[q]);
-	(void)kv_fan_out(2, ask_part, r);
+	(void)kv_fan_out(QUESTIONS + 1, ask_part, r);
 
 	out->mounts = calls_newest_mounts(&r->answers[MOUNTS]);
 	out->slow = calls_join_slow(&r->answers[SLOW], out->mounts);
@@ -216,7 +194,7 @@ static void survey(struct round *r, struct console_view *out)
 static void round_free(struct round *r)
 {
 	for (uint32_t q = 0; q < QUESTIONS; q++)
-		topic_answers_release(&r->answers[q]);
+		kv_answers_release(&r->answers[q]);
 	for (uint32_t i = 0; i < r->reach.count; i++)
 		kv_node_status_release(&r->reach.nodes[i].status);
 	mem_free(r->reach.nodes);

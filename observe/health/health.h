@@ -89,6 +89,10 @@ bool health_is_electing(struct health_elections *e, const struct reach *r, uint6
 
 /* Adds a node's @answer to the array @all, unless the call gave @err. Returns that node's vitals_err. */
 int health_take_vitals(json_t *all, int err, struct slice answer);
+/* Fills @f from one look at the nodes, and notes in @r who has sent no vitals. Leaves census_err and
+ * backup_age_s_max as they are. Returns f->vitals, which the caller owns. */
+json_t *health_fill_facts(struct health_facts *f, struct reach *r, const struct census *c,
+			  const struct kv_answers *vitals, struct health_elections *e);
 void health_judge(const struct health_facts *facts, struct health *out);
 /* {"running", "unchecked", "age_seconds"}: groups under a scrub, groups that no scrub has checked yet,
  * and the time since all the others were last checked, or null. The caller's. */

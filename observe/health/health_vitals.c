@@ -47,6 +47,26 @@ int health_take_vitals(json_t *all, int err, struct slice answer)
 	return err ? err : ERR_PROTO;
 }
 
+json_t *health_fill_facts(struct health_facts *f, struct reach *r, const struct census *c,
+			  const struct kv_answers *vitals, struct health_elections *e)
+{
+	json_t *all = json_array();
+
+	for (uint32_t i = 0; i < vitals->count; i++) {
+		int err = health_take_vitals(all, vitals->of[i].err, vitals->of[i].e.body);
+
+		for (uint32_t k = 0; k < r->count; k++)
+			if (r->nodes[k].id == vitals->of[i].node)
+				r->nodes[k].vitals_err = err;
+	}
+	f->reach = r;
+	f->census = c;
+	f->vitals = all;
+	f->asking_ms = (vitals->answered_ns - vitals->asked_ns) / NS_PER_MS;
+	f->electing = health_is_electing(e, r, vitals->asked_ns);
+	return all;
+}
+
 json_int_t health__vital(const struct health_facts *f, uint32_t node, const char *field)
 {
 	for (size_t i = 0; i < json_array_size(f->vitals); i++)

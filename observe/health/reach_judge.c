@@ -6,6 +6,19 @@
 
 #define NODES_TOLD 8u /* by name, of those that do not answer */
 
+void reach_take_status(struct reach_node *n, struct kv_answer *a, const char *address)
+{
+	*n = (struct reach_node){.id = a->node, .address = address};
+	if (!a->err)
+		kv_answer_fail(a, kv_node_status_decode(a->e.body, &n->status));
+	if (!a->err && n->status.node != n->id) {
+		kv_node_status_release(&n->status);
+		kv_answer_fail(a, ERR_IDENTITY);
+	}
+	n->err = a->err;
+	memcpy(n->why, a->why, sizeof(n->why));
+}
+
 const struct kv_group_status *reach_group(const struct reach *r, uint32_t group, uint32_t *node)
 {
 	const struct kv_group_status *best = NULL;
@@ -99,7 +112,7 @@ static bool tell_leaderless(const struct reach *r, struct msg *m)
 
 const char *reach_advice(const char *text)
 {
-	if (!strstr(text, REACH_FROZEN))
+	if (!strstr(text, KV_WHY_FROZEN))
 		return "";
 	return "; such a process is frozen or overloaded: resume it (`kill -CONT PID`), or restart it";
 }

@@ -2,10 +2,7 @@
 #ifndef PAXFS_OBSERVE_HEALTH_REACH_JUDGE_H
 #define PAXFS_OBSERVE_HEALTH_REACH_JUDGE_H
 
-#include "kv/layout.h"
-#include "kv/wire.h"
-
-#define REACH_FROZEN "accepts connections, but does not answer" /* a @why */
+#include "kv/ask.h"
 
 struct reach_node {
 	uint32_t id;
@@ -29,6 +26,9 @@ struct reach_way { /* all borrowed */
 	struct kv_memory *memory; /* for when no endpoint answers; may be NULL */
 	uint64_t wait_ns;	  /* for one answer */
 };
+
+/* Fills @n from an answer to KV_STATUS, and fails the answer if it is not that node's status. */
+void reach_take_status(struct reach_node *n, struct kv_answer *a, const char *address);
 
 /* The view of a group that knows most: its serving leader's, else the highest ballot's; NULL:
  * nobody has one. */

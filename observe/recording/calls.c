@@ -71,7 +71,7 @@ static const char *instance_of(const json_t *item, char key[24])
 }
 
 /* The items of all answers under @field; of each mount only those from its newest digest. */
-static json_t *gather(const struct topic_answers *a, const char *field)
+static json_t *gather(const struct kv_answers *a, const char *field)
 {
 	json_t *all = json_array(), *newest = json_object(), *list = json_array(), *item;
 	char key[24];
@@ -98,7 +98,7 @@ static json_t *gather(const struct topic_answers *a, const char *field)
 	return list;
 }
 
-json_t *calls_newest_mounts(const struct topic_answers *mounts)
+json_t *calls_newest_mounts(const struct kv_answers *mounts)
 {
 	json_t *all = gather(mounts, "mounts"), *list = json_array(), *m;
 	size_t i;
@@ -214,7 +214,7 @@ json_t *calls_join_records(const json_t *records, const json_t *mounts)
 	return list;
 }
 
-json_t *calls_join_slow(const struct topic_answers *slow, const json_t *mounts)
+json_t *calls_join_slow(const struct kv_answers *slow, const json_t *mounts)
 {
 	json_t *records = gather(slow, "records"), *list = calls_join_records(records, mounts);
 

@@ -5,9 +5,9 @@
 
 #include "observe/topic.h"
 
-json_t *calls_newest_mounts(const struct topic_answers *mounts); /* an array, by name */
+json_t *calls_newest_mounts(const struct kv_answers *mounts); /* an array, by name */
 /* An array. @mounts is the result of the function above, and names holders; it may be NULL. */
-json_t *calls_join_slow(const struct topic_answers *slow, const json_t *mounts);
+json_t *calls_join_slow(const struct kv_answers *slow, const json_t *mounts);
 json_t *calls_join_records(const json_t *records, const json_t *mounts); /* the same, of an array */
 
 /* Fields of an item; 0, "" and false where it lacks them. */

@@ -16,13 +16,14 @@ static int code(struct slice in, struct buf *out)
 
 static void check_readable(json_t *json)
 {
-	struct topic_answer a = {0};
+	struct kv_answer a = {0};
 
-	CHECK(topic_put_json(&a.body, json) == 0);
+	CHECK(topic_put_json(&a.frame, json) == 0);
+	a.e.body = buf_slice(&a.frame);
 	json = topic_json(&a);
 	CHECK(json != NULL);
 	json_decref(json);
-	buf_release(&a.body);
+	kv_answer_release(&a);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

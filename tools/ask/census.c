@@ -5,70 +5,65 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/roster/steer.h"
-#include "tools/ask/asking.h"
 
 #define ROUNDS_MAX 4u /* a busy steward may always be one roster ahead */
 
 /* ---- reports ---- */
 
-static void take_report(struct census *c, uint32_t id, struct asked *q)
+static void take_report(struct census *c, struct kv_answer *q)
 {
-	q->err = census_use_report(c, id, q->err, buf_slice(&q->reply));
+	int err = census_use_report(c, q->node, q->err, q->e.body);
+
+	if (err != q->err)
+		kv_answer_fail(q, err);
 }
 
-static void take_account(struct census *c, uint32_t id, struct asked *q)
+static void take_account(struct census *c, struct kv_answer *q)
 {
-	c->survey.of[id] = NULL;
-	kv_report_release(&c->nodes[id].report);
-	take_report(c, id, q);
+	c->survey.of[q->node] = NULL;
+	kv_report_release(&c->nodes[q->node].report);
+	take_report(c, q);
 }
 
-static void take_status(struct census *c, uint32_t id, struct asked *q)
+static void take_status(struct census *c, struct kv_answer *q)
 {
-	struct kv_node_status s;
+	struct reach_node n;
 
-	if (!q->err)
-		q->err = kv_node_status_decode(buf_slice(&q->reply), &s);
-	if (q->err)
+	reach_take_status(&n, q, q->address);
+	if (n.err)
 		return;
-	if (s.node == id)
-		census_use_status(c, &s);
-	else
-		q->err = ERR_IDENTITY;
-	kv_node_status_release(&s);
+	census_use_status(c, &n.status);
+	kv_node_status_release(&n.status);
 }
 
-static bool is_asked(const struct census *c, const struct kv_roster_node *n, const struct asking *a)
+static bool is_asked(const struct census *c, const struct kv_roster_node *n, uint8_t type,
+		     const char *body)
 {
 	const struct census_node *x = &c->nodes[n->id];
 
-	if (slice_eq(a->body, slice_str(KV_REPORT_ACCOUNT)))
+	if (strcmp(body, KV_REPORT_ACCOUNT) == 0)
 		return x->report.level == KV_REPORT_ACCOUNT_LEVEL;
-	if (a->type == KV_REPORT)
+	if (type == KV_REPORT)
 		return n->state != KV_NODE_GONE && !x->passed_over;
 	return x->report.level == 1 || (x->report.level > 1 && !x->version[0]);
 }
 
 static int ask_nodes(struct census *c, uint8_t type, const char *body,
-		     void (*take)(struct census *c, uint32_t id, struct asked *q))
+		     void (*take)(struct census *c, struct kv_answer *q))
 {
-	struct asking a = {c->way.loop, c->way.transport, type, .wait_ns = c->way.wait_ns};
-	uint32_t ids[NODES_MAX] = {0};
+	struct kv_answers a = {0};
 	int err;
 
-	a.body = slice_str(body);
-	for (uint32_t i = 0; i < c->roster.node_count; i++) {
-		ids[a.count] = c->roster.nodes[i].id;
-		if (is_asked(c, &c->roster.nodes[i], &a))
-			asking_add(&a, c->roster.nodes[i].address);
-	}
-	err = asking_run(&a);
+	for (uint32_t i = 0; i < c->roster.node_count; i++)
+		if (is_asked(c, &c->roster.nodes[i], type, body))
+			kv_answers_add(&a, c->roster.nodes[i].id, c->roster.nodes[i].address);
+	err = reach_all(&c->way, type, slice_str(body), &a);
 	for (uint32_t i = 0; !err && i < a.count; i++) {
-		take(c, ids[i], &a.items[i]);
-		if (a.items[i].err)
-			asking_explain(&a.items[i], c->nodes[ids[i]].why);
+		take(c, &a.of[i]);
+		if (a.of[i].err)
+			memcpy(c->nodes[a.of[i].node].why, a.of[i].why, sizeof(a.of[i].why));
 	}
-	asking_release(&a);
+	kv_answers_release(&a);
 	return err;
 }
 
@@ -181,6 +176,17 @@ int census_take(const struct reach_way *w, struct census **out, struct msg *m)
 		msg_set(m, err, "the nodes have stopped answering");
 	reach_release(&r);
 	return err;
+}
+
+struct kv_answers census_ask(const struct census *c, uint8_t type, struct slice body)
+{
+	struct kv_answers a = {0};
+
+	for (uint32_t i = 0; i < c->roster.node_count; i++)
+		if (c->survey.of[c->roster.nodes[i].id])
+			kv_answers_add(&a, c->roster.nodes[i].id, c->roster.nodes[i].address);
+	(void)reach_all(&c->way, type, body, &a);
+	return a;
 }
 
 char *census_addresses(const struct census *c)

@@ -13,5 +13,7 @@ int census_refresh(struct census *c);			 /* ERR_UNREACHABLE: nobody answers */
 bool census_offer(struct census *c, struct slice papers); /* keeps their roster if it is newer */
 char *census_addresses(const struct census *c);		 /* of those that answer; the caller's */
 void census_free(struct census *c);			 /* takes NULL */
+/* Asks those that answer; the caller releases the result. An interrupt is each node's error. */
+struct kv_answers census_ask(const struct census *c, uint8_t type, struct slice body);
 
 #endif

@@ -2,32 +2,18 @@
 
 #include <stdio.h>
 
-#include "tools/ask/asking.h"
-
 #define LOOK_NS (100 * NS_PER_MS)
 
-int checkup_ask_vitals(const struct reach_way *w, struct reach *r, uint32_t window_s, json_t *out)
+int checkup_ask_vitals(const struct reach_way *w, const struct reach *r, uint32_t window_s,
+		       struct kv_answers *out)
 {
-	struct asking a = {w->loop, w->transport, KV_VITALS, .wait_ns = w->wait_ns};
 	char window[16];
-	int err;
 
 	snprintf(window, sizeof(window), "%u", window_s);
-	a.body = slice_str(window);
 	for (uint32_t i = 0; i < r->count; i++)
 		if (!r->nodes[i].err)
-			asking_add(&a, r->nodes[i].address);
-	err = asking_run(&a);
-	for (uint32_t i = 0, asked = 0; i < r->count && asked < a.count; i++) {
-		const struct asked *q = &a.items[asked];
-
-		if (r->nodes[i].err)
-			continue;
-		r->nodes[i].vitals_err = health_take_vitals(out, q->err, buf_slice(&q->reply));
-		asked++;
-	}
-	asking_release(&a);
-	return err;
+			kv_answers_add(out, r->nodes[i].id, r->nodes[i].address);
+	return reach_all(w, KV_VITALS, slice_str(window), out);
 }
 
 static uint64_t now_ns(const struct reach_way *w)
@@ -39,20 +25,17 @@ static uint64_t now_ns(const struct reach_way *w)
 static int look(const struct reach_way *w, uint32_t window_s, struct checkup *out, bool *unsettled,
 		struct msg *m)
 {
-	struct health_facts f = {.reach = &out->reach, .backup_age_s_max = out->backup_age_s_max};
+	struct health_facts f = {.backup_age_s_max = out->backup_age_s_max};
 	int err = reach_ask(w, &out->reach, m);
-	uint64_t begin_ns;
+	struct kv_answers answers = {0};
 	json_t *vitals;
 
 	if (err)
 		return err;
-	f.electing = health_is_electing(&out->elections, &out->reach, now_ns(w));
 	f.census_err = census_of_reach(w, &out->reach, &out->census);
-	f.census = out->census;
-	f.vitals = vitals = json_array();
-	begin_ns = now_ns(w);
-	err = checkup_ask_vitals(w, &out->reach, window_s, vitals);
-	f.asking_ms = (now_ns(w) - begin_ns) / NS_PER_MS;
+	err = checkup_ask_vitals(w, &out->reach, window_s, &answers);
+	vitals = health_fill_facts(&f, &out->reach, out->census, &answers, &out->elections);
+	kv_answers_release(&answers);
 	if (err)
 		checkup_release(out);
 	else

@@ -17,7 +17,8 @@ struct checkup {
  * While a leader changes, it asks again for up to HEALTH_ELECTION_NS. */
 int checkup_take(const struct reach_way *w, uint32_t window_s, struct checkup *out, struct msg *m);
 void checkup_release(struct checkup *c);
-/* Adds the vitals of each node that has answered in @r to the array @out. ERR_INTERRUPTED. */
-int checkup_ask_vitals(const struct reach_way *w, struct reach *r, uint32_t window_s, json_t *out);
+/* Asks each node that has answered in @r. @out is zeroed, and needs a release. ERR_INTERRUPTED. */
+int checkup_ask_vitals(const struct reach_way *w, const struct reach *r, uint32_t window_s,
+		       struct kv_answers *out);
 
 #endif

@@ -1,28 +1,33 @@
 /* Asking: see reach.h. What the answers mean: reach_judge.c. */
 #include "tools/ask/reach.h"
 
-#include <stdio.h>
-
 #include "base/err.h"
 #include "base/mem.h"
-#include "tools/ask/asking.h"
 
 #define FOLLOW_MAX 3u /* layouts, each of which led to a node with a newer one */
+
+int reach_all(const struct reach_way *w, uint8_t type, struct slice body, struct kv_answers *all)
+{
+	const struct kv_question q = {w->transport, type, body, .probes = true};
+
+	return kv_ask_all(&q, w->wait_ns, all);
+}
 
 /* ---- the layout ---- */
 
 /* The newest that anybody has; with @cluster, only of that one. */
-static int take_layout(struct asking *a, const uint8_t *cluster, struct kv_layout *out, struct msg *m)
+static int take_layout(struct kv_answers *a, const uint8_t *cluster, struct kv_layout *out,
+		       struct msg *m)
 {
 	bool have = false, fresh = false;
 	int refusal = 0;
 	struct kv_layout l;
 
 	for (uint32_t i = 0; i < a->count; i++) {
-		struct asked *q = &a->items[i];
+		struct kv_answer *q = &a->of[i];
 
 		if (!q->err)
-			q->err = kv_layout_decode(buf_slice(&q->reply), &l);
+			kv_answer_fail(q, kv_layout_decode(q->e.body, &l));
 		fresh |= q->err == ERR_NOT_READY;
 		if (q->err == ERR_ACCESS || q->err == ERR_UNTRUSTED)
 			refusal = q->err;
@@ -48,36 +53,26 @@ static int take_layout(struct asking *a, const uint8_t *cluster, struct kv_layou
 	if (fresh)
 		return msg_set(m, ERR_NOT_READY, "not initialised");
 	msg_set(m, 0, a->count == 1 ? "no node answers at" : "no node answers:");
-	for (uint32_t i = 0; i < a->count; i++) {
-		char why[64];
-
-		asking_explain(&a->items[i], why);
-		msg_add(m, "%s %s: %s", i ? "," : "", a->probes[i].address, why);
-	}
+	for (uint32_t i = 0; i < a->count; i++)
+		msg_add(m, "%s %s: %s", i ? "," : "", a->of[i].address, a->of[i].why);
 	if (m)
 		msg_add(m, "%s", reach_advice(m->text));
 	return ERR_UNREACHABLE;
 }
 
-static struct asking asking_for(const struct reach_way *w, uint8_t type)
-{
-	return (struct asking){
-		.loop = w->loop, .transport = w->transport, .type = type, .wait_ns = w->wait_ns};
-}
-
 static int ask_layout(const struct reach_way *w, const char *addresses, const uint8_t *cluster,
 		      struct kv_layout *out, struct msg *m)
 {
-	struct asking a = asking_for(w, KV_MAP);
+	struct kv_answers a = {0};
 	int err;
 
-	asking_add(&a, addresses);
-	err = asking_run(&a);
+	kv_answers_add_list(&a, addresses);
+	err = reach_all(w, KV_MAP, (struct slice){0}, &a);
 	if (!err)
 		err = take_layout(&a, cluster, out, m);
 	if (!err && w->memory && (err = w->memory->check(w->memory, out, m)) != 0)
 		kv_layout_release(out);
-	asking_release(&a);
+	kv_answers_release(&a);
 	return err;
 }
 
@@ -98,36 +93,22 @@ int reach_layout(const struct reach_way *w, struct kv_layout *out, struct msg *m
 
 /* ---- the nodes ---- */
 
-static void take_status(struct asking *a, struct reach *out)
+static void take_status(struct kv_answers *a, struct reach *out)
 {
 	out->count = a->count;
 	out->nodes = mem_must_alloc(sizeof(*out->nodes) * (a->count + 1));
-	for (uint32_t i = 0; i < a->count; i++) {
-		struct reach_node *n = &out->nodes[i];
-		struct asked *q = &a->items[i];
-
-		*n = (struct reach_node){.id = out->layout.nodes[i].id,
-					 .address = out->layout.nodes[i].address,
-					 .err = q->err};
-		if (!n->err)
-			n->err = kv_node_status_decode(buf_slice(&q->reply), &n->status);
-		if (!n->err && n->status.node != n->id) {
-			kv_node_status_release(&n->status);
-			n->err = q->err = ERR_IDENTITY;
-		}
-		if (n->err)
-			asking_explain(q, n->why);
-	}
+	for (uint32_t i = 0; i < a->count; i++)
+		reach_take_status(&out->nodes[i], &a->of[i], out->layout.nodes[i].address);
 }
 
 /* Replaces @l if one of those asked has a newer layout. */
-static bool follow(const struct reach_way *w, const struct asking *a, struct kv_layout *l)
+static bool follow(const struct reach_way *w, const struct kv_answers *a, struct kv_layout *l)
 {
 	struct kv_layout newer;
 
-	for (const struct asked *q = a->items; q < a->items + a->count; q++) {
-		if (q->map_version <= l->version ||
-		    ask_layout(w, q->at->address, l->cluster, &newer, NULL) != 0)
+	for (const struct kv_answer *q = a->of; q < a->of + a->count; q++) {
+		if (q->e.map_version <= l->version ||
+		    ask_layout(w, q->address, l->cluster, &newer, NULL) != 0)
 			continue;
 		kv_layout_release(l);
 		*l = newer;
@@ -143,17 +124,15 @@ int reach_ask(const struct reach_way *w, struct reach *out, struct msg *m)
 	*out = (struct reach){.count = 0};
 	err = reach_layout(w, &out->layout, m);
 	for (unsigned round = 0; !err && !out->nodes; round++) {
-		struct asking a = asking_for(w, KV_STATUS);
+		struct kv_answers a = {0};
 
-		a.body = slice_str(KV_STATUS_ACCESS);
-		for (uint32_t i = 0; i < out->layout.node_count; i++)
-			asking_add(&a, out->layout.nodes[i].address);
-		err = asking_run(&a);
+		kv_answers_add_layout(&a, &out->layout);
+		err = reach_all(w, KV_STATUS, slice_str(KV_STATUS_ACCESS), &a);
 		if (err)
 			kv_layout_release(&out->layout);
 		else if (round == FOLLOW_MAX || !follow(w, &a, &out->layout))
 			take_status(&a, out);
-		asking_release(&a);
+		kv_answers_release(&a);
 	}
 	return err;
 }

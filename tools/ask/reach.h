@@ -9,6 +9,8 @@
 
 #define REACH_WAIT_NS NS_PER_S /* for one node's answer */
 
+/* kv_ask_all() with probes, and with the transport and the wait of @w. */
+int reach_all(const struct reach_way *w, uint8_t type, struct slice body, struct kv_answers *all);
 /* Asks the endpoints for the layout, from a fiber. ERR_UNREACHABLE, with each endpoint's reason;
  * ERR_NOT_READY: not initialised; ERR_ACCESS, ERR_UNTRUSTED; ERR_INTERRUPTED.
  * @out has to be released after 0 only. */

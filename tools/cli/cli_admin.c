@@ -3,35 +3,11 @@
 #include <sys/random.h>
 
 #include "base/list.h"
-#include "tools/ask/asking.h"
 #include "tools/cli/address_book.h"
 
 static struct cli_admin *cli_of(struct admin *a)
 {
 	return container_of(a, struct cli_admin, admin);
-}
-
-static int ask_all(struct admin *a, struct admin_query *q)
-{
-	struct asking all = {cli_of(a)->loop, a->transport, q->type, .wait_ns = q->wait_ns};
-	int err;
-
-	for (uint32_t i = 0; i < q->count; i++)
-		asking_add(&all, q->answers[i].address);
-	err = asking_run(&all);
-	for (uint32_t i = 0; i < q->count; i++) {
-		struct admin_answer *n = &q->answers[i];
-		struct asked *from = &all.items[i];
-
-		n->err = from->err;
-		n->listens = !from->at->error;
-		n->reply = from->reply;
-		from->reply = (struct buf)BUF_INIT;
-		if (n->err)
-			asking_explain(from, n->why);
-	}
-	asking_release(&all);
-	return err;
 }
 
 static int identify(struct admin *a, struct admin_self *out, struct msg *m)
@@ -100,8 +76,7 @@ static void on_wait(struct admin *a, uint64_t timeout_ns, const struct msg *why)
 
 struct admin *cli_admin_init(struct cli_admin *c, struct loop *l, struct kv_transport *t)
 {
-	static const struct admin_host host = {.ask_all = ask_all,
-					       .identify = identify,
+	static const struct admin_host host = {.identify = identify,
 					       .pin = pin,
 					       .make_cluster_id = make_cluster_id,
 					       .find_layout = find_layout,

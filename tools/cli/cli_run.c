@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "net/address.h"
+#include "net/net.h"
 #include "tools/cli/address_book.h"
 #include "tools/cli/cli.h"
 #include "tools/cli/host_names.h"
@@ -309,6 +310,7 @@ static int run_loop(struct cli_job *j)
 	if (err)
 		return cli_error(CLI_FAILED, "%s", err_text(err));
 	kv_transport_net_fail_fast(j->session.transport);
+	j->session.transport->probe = net_probe;
 	j->session.keyring->trust.is_operator = j->need != CLI_KEYS && j->need != CLI_ANY_ROLE;
 	kv_transport_net_trust(j->session.transport, &j->session.keyring->trust);
 	err = loop_async_new(l, on_interrupt, j, &j->wake);

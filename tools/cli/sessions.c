@@ -80,15 +80,14 @@ int sessions_read(struct cli_session *s, struct session_list *out)
 
 json_t *sessions_ask_mounts(struct cli_session *s, const struct kv_layout *l)
 {
-	const struct topic_way way = {loop_env(s->loop), s->transport, l, cli_way(s).wait_ns};
-	struct topic_answers answers;
+	struct kv_answers answers;
 	json_t *mounts;
 
 	if (s->keyring->trust.who.role < KV_ROLE_ADMIN) /* the nodes would count a refusal */
 		return NULL;
-	(void)topic_ask(&way, "mounts brief", &answers);
+	(void)topic_ask(s->transport, l, "mounts brief", cli_way(s).wait_ns, &answers);
 	mounts = calls_newest_mounts(&answers);
-	topic_answers_release(&answers);
+	kv_answers_release(&answers);
 	return mounts;
 }
 

@@ -9,7 +9,6 @@
 #include "base/mem.h"
 #include "kv/roster/kept.h"
 #include "kv/roster/plan/plan.h"
-#include "tools/ask/asking.h"
 #include "tools/cli/patience.h"
 #include "tools/output/progress_line.h"
 #include "tools/output/status_text.h"
@@ -112,15 +111,11 @@ int steering_confirm(const struct steering *s, const char *deed)
 int steering_call(const struct steering *s, uint32_t node, uint8_t type, struct slice body,
 		  uint64_t wait_ns)
 {
-	struct reach_way way = cli_way(s->session);
-	struct asking a = {way.loop, way.transport, type, body, .wait_ns = wait_ns};
-	int err;
+	const struct kv_question q = {s->session->transport, type, body, .probes = true};
+	struct kv_answer a = {0};
+	int err = kv_ask(&q, kv_roster_node(&s->census->roster, node)->address, now_ns(s) + wait_ns, &a);
 
-	asking_add(&a, kv_roster_node(&s->census->roster, node)->address);
-	err = asking_run(&a);
-	if (!err)
-		err = a.count > 0 ? a.items[0].err : ERR_UNREACHABLE;
-	asking_release(&a);
+	kv_answer_release(&a);
 	return err;
 }
 

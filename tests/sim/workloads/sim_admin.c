@@ -13,20 +13,6 @@
 
 #define CREATE_NS (30 * NS_PER_S) /* as the command's */
 
-/* One after the other. The command gives up sooner on a node that takes no connection. */
-static int ask_all(struct admin *a, struct admin_query *q)
-{
-	for (uint32_t i = 0; i < q->count; i++) {
-		struct admin_answer *n = &q->answers[i];
-
-		n->err = kv_client_admin(a->transport, a->env, n->address, q->type, (struct slice){0},
-					 ADMIN_ANSWER_NS, &n->reply);
-		n->listens = !admin_is_unreachable(n->err);
-		snprintf(n->why, sizeof(n->why), "%s", err_text(n->err));
-	}
-	return 0;
-}
-
 static int identify(struct admin *a, struct admin_self *out, struct msg *m)
 {
 	(void)m;
@@ -50,8 +36,7 @@ static bool make_cluster_id(struct admin *a, uint8_t out[KV_CLUSTER_ID_SIZE])
 
 struct admin sim_admin(struct sim_client_env *e, uint64_t timeout_ns)
 {
-	static const struct admin_host host = {.ask_all = ask_all,
-					       .identify = identify,
+	static const struct admin_host host = {.identify = identify,
 					       .pin = pin,
 					       .make_cluster_id = make_cluster_id};
 

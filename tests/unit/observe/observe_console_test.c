@@ -49,7 +49,7 @@ static void each_copy_has_its_role(void)
 
 static size_t planned_steps(void)
 {
-	json_t *balancer = console__balancer(census(), &(struct topic_answers){0});
+	json_t *balancer = console__balancer(census(), &(struct kv_answers){0});
 	size_t count = json_array_size(json_object_get(balancer, "steps"));
 
 	json_decref(balancer);

@@ -61,19 +61,21 @@ static int tell(int node, uint64_t conn, uint64_t instance)
 /* Readers get @count items, and the first has @flag as @set. */
 static void expect(const char *topic, size_t count, const char *flag, bool set)
 {
-	struct topic_answer of[2] = {0};
-	struct topic_answers all = {of, 2};
+	struct kv_answer of[2] = {0};
+	struct kv_answers all = {.of = of, .count = 2};
 	json_t *list;
 
 	for (int i = 0; i < 2; i++)
 		CHECK_OK(nodes[i].topics.hook.answer(&nodes[i].topics.hook, slice_str(topic),
-						     &of[i].body));
+						     &of[i].frame));
+	for (int i = 0; i < 2; i++)
+		of[i].e.body = buf_slice(&of[i].frame);
 	list = topic[0] == 'm' ? calls_newest_mounts(&all) : calls_join_slow(&all, NULL);
 	CHECK_INT_EQ(json_array_size(list), count);
 	CHECK_INT_EQ(calls_flag(json_array_get(list, 0), flag), set);
 	json_decref(list);
-	buf_release(&of[0].body);
-	buf_release(&of[1].body);
+	kv_answer_release(&of[0]);
+	kv_answer_release(&of[1]);
 }
 
 static void the_newest_digest_counts(void)

@@ -6,7 +6,6 @@
 #include "base/mem.h"
 #include "kv/scrub_wire.h"
 #include "kv/wire.h"
-#include "tools/ask/asking.h"
 #include "tools/cli/steering.h"
 #include "tools/commands/cluster/scrub_files.h"
 #include "tools/commands/cluster/scrub_give_up.h"
@@ -68,9 +67,7 @@ static void take_answer(struct scrubbing *x, struct slice answer, bool starts)
 
 static void ask(struct steering *s)
 {
-	struct reach_way way = cli_way(s->session);
-	struct asking a = {way.loop, way.transport, KV_SCRUB, .wait_ns = way.wait_ns};
-	char *addresses = census_addresses(s->census);
+	struct kv_answers a;
 	struct scrubbing *x = s->ctx;
 	struct buf body = BUF_INIT;
 
@@ -82,18 +79,15 @@ static void ask(struct steering *s)
 		}
 	}
 	buf_must(&body);
-	a.body = buf_slice(&body);
-	asking_add(&a, addresses);
-	(void)asking_run(&a); /* the next sleep ends an interrupted command */
-	for (const struct asked *q = a.items; q < a.items + a.count; q++) {
+	a = census_ask(s->census, KV_SCRUB, buf_slice(&body));
+	for (const struct kv_answer *q = a.of; q < a.of + a.count; q++) {
 		if (!q->err)
-			take_answer(x, buf_slice(&q->reply), !s->looks);
+			take_answer(x, q->e.body, !s->looks);
 		else if (q->err == ERR_ACCESS || q->err == ERR_LEVEL)
 			x->refusal = q->err;
 	}
-	asking_release(&a);
+	kv_answers_release(&a);
 	buf_release(&body);
-	mem_free(addresses);
 }
 
 /* --wait tells of the scrub that it has waited for, even if the next one has begun. */

@@ -5,7 +5,6 @@
 #include "base/mem.h"
 #include "kv/file_check_wire.h"
 #include "kv/wire.h"
-#include "tools/ask/asking.h"
 
 static void add_finding(const struct steering *s, const struct kv_file_check *c, json_t *list)
 {
@@ -20,18 +19,13 @@ static void add_finding(const struct steering *s, const struct kv_file_check *c,
 /* The scrubs of the groups report the nodes that are down. @list may be NULL. */
 static struct scrub_files ask(struct steering *s, const char *body, json_t *list)
 {
-	struct reach_way way = cli_way(s->session);
-	struct asking a = {way.loop, way.transport, KV_SCRUB, slice_str(body),
-			   .wait_ns = way.wait_ns};
-	char *addresses = census_addresses(s->census);
+	struct kv_answers a = census_ask(s->census, KV_SCRUB, slice_str(body));
 	struct scrub_files sum = {0};
 
-	asking_add(&a, addresses);
-	(void)asking_run(&a); /* the next sleep ends an interrupted command */
 	for (uint32_t i = 0; i < a.count; i++) {
 		struct kv_file_check c;
 
-		if (a.items[i].err || kv_file_check_decode(buf_slice(&a.items[i].reply), &c) != 0)
+		if (a.of[i].err || kv_file_check_decode(a.of[i].e.body, &c) != 0)
 			continue;
 		sum.running += c.running;
 		sum.rewritten += c.rewritten;
@@ -39,8 +33,7 @@ static struct scrub_files ask(struct steering *s, const char *body, json_t *list
 		if (list && (c.rewritten || c.damaged))
 			add_finding(s, &c, list);
 	}
-	asking_release(&a);
-	mem_free(addresses);
+	kv_answers_release(&a);
 	return sum;
 }
 

@@ -10,7 +10,6 @@
 #include "fs/tree/fs_tree.h"
 #include "kv/bad_blocks_wire.h"
 #include "kv/wire.h"
-#include "tools/ask/asking.h"
 #include "tools/output/progress_line.h"
 #include "tools/output/screen.h"
 
@@ -118,60 +117,48 @@ void bad_blocks_find(struct steering *s, uint32_t group, const struct kv_id_set 
 {
 	const struct kv_roster_group *g = &s->census->roster.groups[group];
 	const struct kv_members *m = &g->members;
-	struct reach_way way = cli_way(s->session);
-	struct asking a = {way.loop, way.transport, KV_SCRUB, .wait_ns = way.wait_ns};
-	uint32_t ids[GROUP_REPLICAS_MAX], asked = 0, count = 0;
+	struct kv_answers a = {0};
+	uint32_t count = 0;
 	struct member_list lists[GROUP_REPLICAS_MAX];
 	struct buf body = BUF_INIT;
 
 	buf_add_slice(&body, slice_str(KV_SCRUB_BAD));
 	enc_u64(&body, group);
 	buf_must(&body);
-	a.body = buf_slice(&body);
-	for (const uint32_t *id = m->ids; id < m->ids + m->count; id++) {
-		if (!s->census->survey.of[*id] || dead->has[*id])
-			continue;
-		asking_add(&a, kv_roster_node(&s->census->roster, *id)->address);
-		ids[asked++] = *id;
-	}
+	for (const uint32_t *id = m->ids; id < m->ids + m->count; id++)
+		if (s->census->survey.of[*id] && !dead->has[*id])
+			kv_answers_add(&a, *id, kv_roster_node(&s->census->roster, *id)->address);
 	find_silent(s->census, m, dead, b);
 	find_silent(s->census, &g->target, dead, b); /* a running one has been asked for mends */
-	(void)asking_run(&a); /* each item has its error */
-	for (uint32_t i = 0; i < a.count && i < asked; i++) {
-		if (!a.items[i].err) {
-			lists[count++] = list_of(s->census, group, ids[i], buf_slice(&a.items[i].reply));
-		} else if (a.items[i].err != ERR_NO_GROUP) {
-			b->absent = ids[i];
-			b->err = a.items[i].err;
+	(void)reach_all(&s->census->way, KV_SCRUB, buf_slice(&body), &a); /* each has its error */
+	for (uint32_t i = 0; i < a.count; i++) {
+		if (!a.of[i].err) {
+			lists[count++] = list_of(s->census, group, a.of[i].node, a.of[i].e.body);
+		} else if (a.of[i].err != ERR_NO_GROUP) {
+			b->absent = a.of[i].node;
+			b->err = a.of[i].err;
 		}
 	}
 	if (count > 0)
 		take_lists(b, lists, count);
-	asking_release(&a);
+	kv_answers_release(&a);
 	buf_release(&body);
 }
 
 void bad_blocks_find_lost(struct steering *s, struct bad_blocks *b)
 {
-	struct reach_way way = cli_way(s->session);
-	struct asking a = {way.loop, way.transport, KV_SCRUB, slice_str(KV_SCRUB_LOST),
-			   .wait_ns = way.wait_ns};
-	const struct kv_roster *r = &s->census->roster;
+	struct kv_answers a = census_ask(s->census, KV_SCRUB, slice_str(KV_SCRUB_LOST));
 	json_t *seen = json_object();
 	struct dec d;
 
-	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++)
-		if (s->census->survey.of[n->id])
-			asking_add(&a, n->address);
-	(void)asking_run(&a); /* each item has its error */
-	for (const struct asked *q = a.items; q < a.items + a.count; q++) {
-		dec_init(&d, buf_slice(&q->reply));
+	for (const struct kv_answer *q = a.of; q < a.of + a.count; q++) {
+		dec_init(&d, q->e.body);
 		if (q->err)
 			b->err = q->err;
 		else
 			take_keys(b, d, seen, 1);
 	}
-	asking_release(&a);
+	kv_answers_release(&a);
 	json_decref(seen);
 }
 

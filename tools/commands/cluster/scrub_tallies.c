@@ -6,7 +6,6 @@
 #include "base/mem.h"
 #include "kv/scrub_wire.h"
 #include "kv/wire.h"
-#include "tools/ask/asking.h"
 
 struct copy { /* of a member, as of the command's start */
 	struct kv_copy_tally told;
@@ -41,22 +40,16 @@ static void take_answer(struct tallies *x, struct slice answer, uint64_t heard_n
 
 static void ask(struct steering *s, struct tallies *x, const char *body)
 {
-	struct reach_way way = cli_way(s->session);
-	struct asking a = {way.loop, way.transport, KV_SCRUB, slice_str(body),
-			   .wait_ns = way.wait_ns};
-	char *addresses = census_addresses(s->census);
+	struct kv_answers a = census_ask(s->census, KV_SCRUB, slice_str(body));
 
-	asking_add(&a, addresses);
-	(void)asking_run(&a); /* the next sleep ends an interrupted command */
 	for (uint32_t i = 0; i < a.count; i++) {
-		if (!a.items[i].err)
-			take_answer(x, buf_slice(&a.items[i].reply), now_ns(s));
-		if (a.items[i].err == ERR_ACCESS)
+		if (!a.of[i].err)
+			take_answer(x, a.of[i].e.body, now_ns(s));
+		if (a.of[i].err == ERR_ACCESS)
 			x->refusal = ERR_ACCESS;
 	}
 	x->asked = true;
-	asking_release(&a);
-	mem_free(addresses);
+	kv_answers_release(&a);
 }
 
 static struct tallies *tallies_new(struct steering *s)

@@ -242,8 +242,10 @@ static void bootstrap_main(void *arg)
 	struct cluster_init_result res;
 	struct msg m = {""};
 	struct cli_admin a;
-	int err = cluster_init(cli_admin_init(&a, r->loop, r->transport), r->endpoint, &o, &res, &m);
+	int err;
 
+	r->transport->probe = net_probe;
+	err = cluster_init(cli_admin_init(&a, r->loop, r->transport), r->endpoint, &o, &res, &m);
 	if (err) {
 		r->exit_code = cli_error(CLI_FAILED, "cannot start the cluster: %s",
 					 m.text[0] ? m.text : err_text(err));

@@ -10,6 +10,7 @@
 #include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "net/net.h"
 #include "tools/cli/address_book.h"
 #include "tools/cli/cli_admin.h"
 
@@ -110,6 +111,7 @@ static int open_transport(struct mirror_link *l, const struct cli_session *own,
 	if (err)
 		return mirror_blame(m, err, "source");
 	kv_transport_net_fail_fast(s->transport);
+	s->transport->probe = net_probe;
 	kv_transport_net_trust(s->transport, &s->keyring->trust);
 	s->memory = address_book_open(s->endpoints);
 	return 0;

@@ -159,9 +159,8 @@ static void show_lost(struct listing *k, const json_t *mount, const json_t *lost
 static int list_lost(struct listing *k)
 {
 	struct cli_session *s = k->s;
-	struct topic_way way = {loop_env(s->loop), s->transport, kv_client_layout(s->client), REPORT_NS};
-	struct topic_answers answers = {0};
-	int err = topic_ask(&way, "mounts", &answers);
+	struct kv_answers answers = {0};
+	int err = topic_ask(s->transport, kv_client_layout(s->client), "mounts", REPORT_NS, &answers);
 	json_t *mounts = err ? NULL : calls_newest_mounts(&answers), *mount, *lost;
 	size_t i, j;
 
@@ -172,7 +171,7 @@ static int list_lost(struct listing *k)
 			show_lost(k, mount, lost);
 	}
 	json_decref(mounts);
-	topic_answers_release(&answers);
+	kv_answers_release(&answers);
 	return err;
 }
 

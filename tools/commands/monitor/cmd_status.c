@@ -87,9 +87,13 @@ static void print_disks(const json_t *nodes)
 
 static void add_disks(const struct reach_way *way, struct reach *r, json_t *nodes)
 {
+	struct kv_answers a = {0};
 	json_t *vitals = json_array();
 
-	(void)checkup_ask_vitals(way, r, 1, vitals);
+	(void)checkup_ask_vitals(way, r, 1, &a);
+	for (uint32_t i = 0; i < a.count; i++)
+		(void)health_take_vitals(vitals, a.of[i].err, a.of[i].e.body);
+	kv_answers_release(&a);
 	health_put_disks(nodes, vitals);
 	json_decref(vitals);
 }

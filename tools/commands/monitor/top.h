@@ -10,7 +10,7 @@
 /* ---- top_ask.c ---- */
 
 struct top_answers {
-	struct topic_answers mounts, other;
+	struct kv_answers mounts, other;
 };
 /* Asks all nodes for `mounts` and @topic. 0 if one has answered. Release @out in any case. */
 int top_ask(struct cli_session *s, const struct kv_layout *l, const char *topic,

@@ -2,7 +2,8 @@
 #include "tools/commands/monitor/top.h"
 
 struct round {
-	struct topic_way way;
+	struct reach_way way;
+	const struct kv_layout *layout;
 	const char *topic;
 	struct top_answers *out;
 };
@@ -11,13 +12,13 @@ static int ask_topic(void *ctx, uint32_t index)
 {
 	struct round *r = ctx;
 
-	return index ? topic_ask(&r->way, "mounts", &r->out->mounts)
-		     : topic_ask(&r->way, r->topic, &r->out->other);
+	return topic_ask(r->way.transport, r->layout, index ? "mounts" : r->topic, r->way.wait_ns,
+			 index ? &r->out->mounts : &r->out->other);
 }
 
 int top_ask(struct cli_session *s, const struct kv_layout *l, const char *topic, struct top_answers *out)
 {
-	struct round r = {{loop_env(s->loop), s->transport, l, cli_way(s).wait_ns}, topic, out};
+	struct round r = {cli_way(s), l, topic, out};
 	int err, why = ERR_UNREACHABLE;
 
 	*out = (struct top_answers){0};
@@ -40,8 +41,8 @@ int top_ask_failed(struct cli_session *s, int err)
 
 void top_answers_release(struct top_answers *a)
 {
-	topic_answers_release(&a->mounts);
-	topic_answers_release(&a->other);
+	kv_answers_release(&a->mounts);
+	kv_answers_release(&a->other);
 }
 
 /* ---- the picture ---- */
@@ -124,7 +125,7 @@ static void add_node(json_t *groups, uint32_t node, const json_t *before, const 
 	}
 }
 
-static json_t *answer_of(const struct topic_answers *a, uint32_t node)
+static json_t *answer_of(const struct kv_answers *a, uint32_t node)
 {
 	for (uint32_t i = 0; i < a->count; i++)
 		if (a->of[i].node == node)
@@ -153,7 +154,7 @@ json_t *top_picture(const struct top_answers *before, const struct top_answers *
 	json_t *mounts = calls_newest_mounts(&now->mounts), *groups = json_array();
 
 	for (uint32_t i = 0; i < now->other.count; i++) {
-		const struct topic_answer *a = &now->other.of[i];
+		const struct kv_answer *a = &now->other.of[i];
 		json_t *old = answer_of(&before->other, a->node), *new = topic_json(a);
 
 		add_node(groups, a->node, old, new);

@@ -101,6 +101,7 @@ static void ask_next(void *arg)
 
 	if (kv_ask(r->question, a->address, env_mono_ns(fiber_env()) + r->wait_ns, a) == 0)
 		r->all->answered_ns = env_mono_ns(fiber_env());
+	r->all->heard |= !a->err || a->e.err;
 }
 
 int kv_ask_all(const struct kv_question *q, uint64_t wait_ns, struct kv_answers *all)

@@ -30,6 +30,7 @@ struct kv_answer { /* zero-initialise */
 struct kv_answers { /* zero-initialise */
 	struct kv_answer *of;
 	uint32_t count;
+	bool heard; /* some node has answered, if only with an error */
 	uint64_t asked_ns, answered_ns; /* the latter of the last answer without an error */
 };
 

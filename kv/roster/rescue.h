@@ -18,6 +18,7 @@ struct kv_rescue_config {
 	struct env *env;
 	const char *endpoints; /* "host:port,host:port": a survivor, and all that have moved */
 	uint64_t timeout_ns;   /* of each request; 0: none */
+	bool knocks_twice;     /* on a silent endpoint that is not dead: a stall may just have ended */
 	struct kv_id_set dead;
 	struct kv_id_set empty; /* groups that may start empty if nobody has them */
 };

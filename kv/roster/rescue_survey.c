@@ -144,7 +144,7 @@ static bool was_silent(const struct kv_rescue *r, const char *address)
 }
 
 /* Silence is no error. */
-static int knock(struct kv_rescue *r, struct slice address, struct msg *m)
+static int knock(struct kv_rescue *r, struct slice address, bool again, struct msg *m)
 {
 	struct kv_rescue_request q = {KV_RESCUE_LOOK, r->halt, .slot = KV_LEVEL, .flag = true};
 	struct kv_roster roster = {0};
@@ -153,7 +153,7 @@ static int knock(struct kv_rescue *r, struct slice address, struct msg *m)
 	int err;
 
 	snprintf(s.address, sizeof(s.address), "%.*s", (int)address.len, (const char *)address.p);
-	if (was_silent(r, s.address))
+	if (!again && was_silent(r, s.address))
 		return 0;
 	err = send_once(r, s.address, &q, env_mono_ns(r->cfg.env) + LOOK_NS, &reply);
 	if (err)
@@ -181,7 +181,7 @@ static int knock_everywhere(struct kv_rescue *r, struct msg *m)
 	int err = 0;
 
 	for (const char *at = r->cfg.endpoints; !err && *at; at += *at == ',') {
-		err = knock(r, slice_of(at, strcspn(at, ",")), m);
+		err = knock(r, slice_of(at, strcspn(at, ",")), false, m);
 		at += strcspn(at, ",");
 	}
 	while (!err && version != r->roster.version) {
@@ -190,7 +190,8 @@ static int knock_everywhere(struct kv_rescue *r, struct msg *m)
 			const struct kv_roster_node *n = &r->roster.nodes[i];
 
 			if (n->state != KV_NODE_GONE && !kv_rescue_survivor(r, n->id))
-				err = knock(r, slice_str(n->address), m);
+				err = knock(r, slice_str(n->address),
+					    r->cfg.knocks_twice && !r->cfg.dead.has[n->id], m);
 			if (err == ERR_IDENTITY) /* a stranger has taken the address */
 				err = 0;
 		}

@@ -25,6 +25,7 @@ struct reach_way { /* all borrowed */
 	const char *endpoints;
 	struct kv_memory *memory; /* for when no endpoint answers; may be NULL */
 	uint64_t wait_ns;	  /* for one answer */
+	uint64_t retry_ns;	  /* how long to try again while no node answers */
 };
 
 /* Fills @n from an answer to KV_STATUS, and fails the answer if it is not that node's status. */

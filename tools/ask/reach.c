@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 
+#define PAUSE_NS   (100 * NS_PER_MS)
 #define FOLLOW_MAX 3u /* layouts, each of which led to a node with a newer one */
 
 int reach_all(const struct reach_way *w, uint8_t type, struct slice body, struct kv_answers *all)
@@ -11,6 +12,12 @@ int reach_all(const struct reach_way *w, uint8_t type, struct slice body, struct
 	const struct kv_question q = {w->transport, type, body, .probes = true};
 
 	return kv_ask_all(&q, w->wait_ns, all);
+}
+
+bool reach_tries_again(const struct reach_way *w, uint64_t begin_ns, int err)
+{
+	return err == ERR_UNREACHABLE && env_mono_ns(fiber_env()) - begin_ns < w->retry_ns &&
+	       fiber_sleep(PAUSE_NS) == 0;
 }
 
 /* ---- the layout ---- */
@@ -79,13 +86,17 @@ static int ask_layout(const struct reach_way *w, const char *addresses, const ui
 int reach_layout(const struct reach_way *w, struct kv_layout *out, struct msg *m)
 {
 	struct kv_memory *known = w->memory;
-	int err = ask_layout(w, w->endpoints, NULL, out, m);
+	uint64_t begin_ns = env_mono_ns(fiber_env());
+	int err;
 
-	if (err && err != ERR_INTERRUPTED && known &&
-	    ask_layout(w, known->addresses, known->cluster, out, NULL) == 0) {
-		known->used(known);
-		err = 0;
-	}
+	do {
+		err = ask_layout(w, w->endpoints, NULL, out, m);
+		if (err && err != ERR_INTERRUPTED && known &&
+		    ask_layout(w, known->addresses, known->cluster, out, NULL) == 0) {
+			known->used(known);
+			err = 0;
+		}
+	} while (reach_tries_again(w, begin_ns, err));
 	if (!err && known)
 		known->learn(known, out);
 	return err;
@@ -117,6 +128,18 @@ static bool follow(const struct reach_way *w, const struct kv_answers *a, struct
 	return false;
 }
 
+static int ask_status(const struct reach_way *w, const struct kv_layout *l, struct kv_answers *a)
+{
+	uint64_t begin_ns = env_mono_ns(fiber_env());
+	int err;
+
+	kv_answers_add_layout(a, l);
+	do
+		err = reach_all(w, KV_STATUS, slice_str(KV_STATUS_ACCESS), a);
+	while (!err && !a->heard && reach_tries_again(w, begin_ns, ERR_UNREACHABLE));
+	return err;
+}
+
 int reach_ask(const struct reach_way *w, struct reach *out, struct msg *m)
 {
 	int err;
@@ -126,8 +149,7 @@ int reach_ask(const struct reach_way *w, struct reach *out, struct msg *m)
 	for (unsigned round = 0; !err && !out->nodes; round++) {
 		struct kv_answers a = {0};
 
-		kv_answers_add_layout(&a, &out->layout);
-		err = reach_all(w, KV_STATUS, slice_str(KV_STATUS_ACCESS), &a);
+		err = ask_status(w, &out->layout, &a);
 		if (err)
 			kv_layout_release(&out->layout);
 		else if (round == FOLLOW_MAX || !follow(w, &a, &out->layout))

@@ -11,6 +11,9 @@
 
 /* kv_ask_all() with probes, and with the transport and the wait of @w. */
 int reach_all(const struct reach_way *w, uint8_t type, struct slice body, struct kv_answers *all);
+/* True, after a pause: @err says that no node answers, and w->retry_ns have not passed since
+ * @begin_ns. The two functions below try again in this way. */
+bool reach_tries_again(const struct reach_way *w, uint64_t begin_ns, int err);
 /* Asks the endpoints for the layout, from a fiber. ERR_UNREACHABLE, with each endpoint's reason;
  * ERR_NOT_READY: not initialised; ERR_ACCESS, ERR_UNTRUSTED; ERR_INTERRUPTED.
  * @out has to be released after 0 only. */

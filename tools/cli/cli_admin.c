@@ -36,7 +36,7 @@ static bool make_cluster_id(struct admin *a, uint8_t out[KV_CLUSTER_ID_SIZE])
 
 static struct reach_way way_to(struct admin *a, const char *endpoints)
 {
-	return (struct reach_way){cli_of(a)->loop, a->transport, endpoints, NULL, REACH_WAIT_NS};
+	return (struct reach_way){cli_of(a)->loop, a->transport, endpoints, NULL, REACH_WAIT_NS, 0};
 }
 
 static void find_layout(struct admin *a, const char *endpoints, struct kv_layout *out)

@@ -8,6 +8,7 @@
 #include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "net/address.h"
 #include "net/net.h"
 #include "tools/cli/address_book.h"
@@ -37,11 +38,11 @@ struct cli_job {
 
 struct reach_way cli_way(const struct cli_session *s)
 {
-	uint64_t wait_ns = s->options->timeout_ns;
+	uint64_t timeout_ns = s->options->timeout_ns ? s->options->timeout_ns : UINT64_MAX;
 
-	if (wait_ns == 0 || wait_ns > REACH_WAIT_NS)
-		wait_ns = REACH_WAIT_NS;
-	return (struct reach_way){s->loop, s->transport, s->endpoints, s->memory, wait_ns};
+	return (struct reach_way){s->loop, s->transport, s->endpoints, s->memory,
+				  .wait_ns = u64_min(timeout_ns, REACH_WAIT_NS),
+				  .retry_ns = s->options->timeout_given ? timeout_ns : 0};
 }
 
 static bool tell_refusal(struct cli_session *s, int err)
@@ -91,7 +92,7 @@ int cli_store_trouble(struct cli_session *s)
 {
 	struct reach r;
 	struct msg m = {""};
-	struct reach_way way = {s->loop, s->transport, s->endpoints, s->memory, REACH_WAIT_NS};
+	struct reach_way way = {s->loop, s->transport, s->endpoints, s->memory, REACH_WAIT_NS, 0};
 	int err = reach_ask(&way, &r, &m);
 
 	if (s->keyring->trust.trouble == KV_TROUBLE_FULL && tell_refusal(s, ERR_ACCESS)) {

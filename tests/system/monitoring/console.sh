@@ -228,6 +228,14 @@ test_new_groups_keep_the_last_scrub() {
 	sees '/last scrub(now|.* ago) · 2 groups not yet/.test(text("#health"))'
 }
 
+test_a_frozen_node_is_described_as_by_health() {
+	endpoints
+	freeze "$(pid_of n2)"
+	shows '#node-2' 'Accepts connections, but does not answer'
+	kill -CONT "$(pid_of n2)"
+	soon all_serving
+}
+
 test_a_killed_node_of_a_closed_store() {
 	endpoints
 	px access close --yes

@@ -104,6 +104,13 @@ static void an_answer_has_its_envelope_also_with_an_error(void)
 	kv_answers_release(&all);
 }
 
+static void a_refusal_is_heard(void)
+{
+	ask("busy,down", true);
+	CHECK_TRUE(all.heard);
+	kv_answers_release(&all);
+}
+
 static void a_frozen_node_has_one_text_with_or_without_a_connection(void)
 {
 	ask("frozen,frozen-later,other-server,garbage", true);
@@ -119,6 +126,7 @@ static void a_closed_port_gets_no_call(void)
 	ask("down", true);
 	expect(0, ERR_UNREACHABLE, "the probe's words");
 	CHECK_INT_EQ(calls, 0);
+	CHECK_TRUE(!all.heard);
 	CHECK_U64_EQ(fe.now_ns, 0);
 	kv_answers_release(&all);
 }
@@ -174,6 +182,7 @@ static void an_answer_that_is_used_again_forgets_the_last_node(void)
 
 static const struct check_test tests[] = {
 	TEST(an_answer_has_its_envelope_also_with_an_error),
+	TEST(a_refusal_is_heard),
 	TEST(a_frozen_node_has_one_text_with_or_without_a_connection),
 	TEST(a_closed_port_gets_no_call),
 	TEST(without_a_probe_nobody_is_called_frozen),

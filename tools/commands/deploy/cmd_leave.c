@@ -373,8 +373,8 @@ int cmd_leave(int argc, char **argv)
 		 "drain, even if groups lose their majority; with\n"
 		 "--delete-data, also delete a copy that differs",
 		 .set = &l.forced},
-		{CLI_TIMEOUT("give up if the store is silent so long (default 30s)",
-			     &o->timeout_ns)},
+		{CLI_TIMEOUT("give up if the store is silent so long (default 30s)", &o->timeout_ns),
+		 .set = &o->timeout_given},
 		{CLI_OUTPUT("", &o->json)},
 		{0}};
 	struct cli_line line = {help, options, .words_max = 0};

@@ -134,7 +134,7 @@ static int ask_nodes(struct cli_session *s, void *ctx)
 
 	if (err)
 		return cli_reach_error(s, err, &m);
-	err = top_ask(s, &layout, "slow", &a);
+	err = top_ask(&way, &layout, "slow", &a);
 	if (err) {
 		rc = top_ask_failed(s, err);
 	} else {

@@ -70,11 +70,13 @@ static int look(struct cli_session *s, struct top *t, uint64_t round)
 	struct kv_layout newer;
 	int err;
 
+	if (t->view.live) /* the screen shows the outage */
+		way.retry_ns = 0;
 	if (round % LAYOUT_ROUNDS == LAYOUT_ROUNDS - 1 && reach_layout(&way, &newer, NULL) == 0) {
 		kv_layout_release(&t->layout);
 		t->layout = newer;
 	}
-	err = top_ask(s, &t->layout, "requests", &now);
+	err = top_ask(&way, &t->layout, "requests", &now);
 	if (!t->view.paused) {
 		json_decref(t->picture);
 		t->picture = top_picture(&t->answers, &now);

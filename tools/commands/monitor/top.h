@@ -13,7 +13,7 @@ struct top_answers {
 	struct kv_answers mounts, other;
 };
 /* Asks all nodes for `mounts` and @topic. 0 if one has answered. Release @out in any case. */
-int top_ask(struct cli_session *s, const struct kv_layout *l, const char *topic,
+int top_ask(const struct reach_way *w, const struct kv_layout *l, const char *topic,
 	    struct top_answers *out);
 int top_ask_failed(struct cli_session *s, int err); /* tells it; returns the exit code */
 void top_answers_release(struct top_answers *a);

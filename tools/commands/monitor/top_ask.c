@@ -16,13 +16,18 @@ static int ask_topic(void *ctx, uint32_t index)
 			 index ? &r->out->mounts : &r->out->other);
 }
 
-int top_ask(struct cli_session *s, const struct kv_layout *l, const char *topic, struct top_answers *out)
+int top_ask(const struct reach_way *w, const struct kv_layout *l, const char *topic,
+	    struct top_answers *out)
 {
-	struct round r = {cli_way(s), l, topic, out};
+	uint64_t begin_ns = env_mono_ns(fiber_env());
+	struct round r = {*w, l, topic, out};
 	int err, why = ERR_UNREACHABLE;
 
 	*out = (struct top_answers){0};
-	err = kv_fan_out(2, ask_topic, &r);
+	do {
+		top_answers_release(out);
+		err = kv_fan_out(2, ask_topic, &r);
+	} while (!err && !out->other.heard && reach_tries_again(w, begin_ns, ERR_UNREACHABLE));
 	for (uint32_t i = 0; !err && why && i < out->other.count; i++) {
 		int result = out->other.of[i].err;
 

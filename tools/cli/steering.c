@@ -7,8 +7,10 @@
 #include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/roster/kept.h"
 #include "kv/roster/plan/plan.h"
+#include "kv/roster/steward.h"
 #include "tools/cli/patience.h"
 #include "tools/output/progress_line.h"
 #include "tools/output/status_text.h"
@@ -127,8 +129,29 @@ int steering_warn(const struct steering *s, const struct msg *warning)
 	return cli_confirm("Type \"yes\" to delete these copies: ");
 }
 
+/* The controller hears of a node's start only with its next poll, but the census has just asked. */
+static bool census_grants(const struct steering *s)
+{
+	const struct census *c = s->census;
+	enum kv_steer_op op = s->request.op;
+	struct kv_roster r;
+	int err;
+
+	if (c->roster.level == 1 || (op != KV_STEER_LEAD && op != KV_STEER_MEMBERS &&
+				     op != KV_STEER_DRAIN && op != KV_STEER_RESUME))
+		return false;
+	kv_roster_copy(&r, &c->roster);
+	for (struct kv_roster_node *n = r.nodes; n < r.nodes + r.node_count; n++)
+		if (n->state == KV_NODE_DEAD && c->survey.of[n->id])
+			n->state = KV_NODE_ACTIVE;
+	err = kv_steer_apply(&r, &c->survey, &s->request, NULL);
+	kv_roster_release(&r);
+	return err == 0;
+}
+
 static int ask(struct steering *s)
 {
+	uint64_t until_ns = u64_min(now_ns(s) + KV_SILENT_NS, deadline_ns(s));
 	char *addresses = census_addresses(s->census);
 	struct kv_steer_route route = {s->session->transport, loop_env(s->session->loop), addresses,
 				       deadline_ns(s)};
@@ -139,7 +162,10 @@ static int ask(struct steering *s)
 
 	memcpy(s->request.cluster, s->census->roster.cluster, sizeof(s->request.cluster));
 	patience_begin(&waits, route.env, s->options.timeout_ns, &m);
-	err = kv_steer_call(&route, &s->request, &papers, &m);
+	do
+		err = kv_steer_call(&route, &s->request, &papers, &m);
+	while (err == ERR_CONDITION && now_ns(s) < until_ns && census_grants(s) &&
+	       fiber_sleep(LOOK_NS_MAX) == 0);
 	patience_end(&waits);
 	if (!err)
 		(void)census_offer(s->census, buf_slice(&papers));

@@ -17,6 +17,17 @@ test_usage() {
 	for option in label dead-after move-rate scrub-interval scrub-rate; do exits 2 "--$option" px node "--$option" x; done
 	exits 1 'there is no local store' px local grow --data "$T/none"
 }
+test_a_node_may_lead_right_after_its_start() {
+	found 3 1
+	for _ in 1 2; do
+		node_kill 3
+		soon exits 1 'node 3 does not answer' px nodes resume 3 # the controller has missed it
+		serve 3
+		px groups lead 1 3
+		px groups lead 1 1
+	done
+	clear_away
+}
 test_unknown_ids_and_the_last_member() {
 	found 1 1
 	for verb in drain replace resume forget; do exits 1 'no node 9: .paxfs nodes' px nodes $verb 9; done

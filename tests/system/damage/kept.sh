@@ -132,7 +132,6 @@ test_no_advice_deletes_its_directory() {
 test_both_choices_of_the_manual() {
 	for steps in '[1235]' '[1245]'; do
 		outvote
-		soon px nodes resume 3 # changes nothing, but fails until the controller has heard from the node
 		type_page recover/damaged-data 'Copies that differ' "$steps"
 		soon none_is_kept
 	done

@@ -149,5 +149,8 @@ int net_own_address(const char *listening, char out[256], struct msg *m);
 
 /* From a fiber: connects to @address, and hangs up. ERR_UNREACHABLE or ERR_INTERRUPTED, with @why. */
 int net_probe(const char *address, uint64_t deadline_ns, char why[64]);
+/* "HOST:0" of the interface that leads to the first of @addresses (numeric, comma-separated). It sends
+ * nothing. False: there is no route. */
+bool net_own_side(const char *addresses, char out[256]);
 
 #endif

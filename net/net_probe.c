@@ -1,4 +1,4 @@
-/* Does anybody listen there? What a connection attempt says, in the system's own words. */
+/* Does anybody listen there, and which interface leads there? The system's own answers. */
 #include <ctype.h>
 #include <errno.h>
 #include <netinet/in.h>
@@ -51,4 +51,28 @@ int net_probe(const char *address, uint64_t deadline_ns, char why[64])
 	snprintf(why, 64, "%s", error == ETIMEDOUT ? "no answer" : strerror(error));
 	why[0] = (char)tolower((unsigned char)why[0]);
 	return fiber_interrupted() ? ERR_INTERRUPTED : ERR_UNREACHABLE;
+}
+
+bool net_own_side(const char *addresses, char out[256])
+{
+	struct address a;
+	socklen_t size = sizeof(a.sock.storage);
+	bool found;
+	int fd;
+
+	snprintf(out, ADDRESS_SIZE_MAX, "%.*s", (int)strcspn(addresses, ","), addresses);
+	if (address_parse(out, &a, NULL) != 0)
+		return false;
+	if (a.is_unix) {
+		snprintf(out, ADDRESS_SIZE_MAX, "127.0.0.1:0");
+		return true;
+	}
+	fd = socket(a.sock.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	if (fd < 0)
+		return false;
+	found = connect(fd, &a.sock.any, size) == 0 && getsockname(fd, &a.sock.any, &size) == 0;
+	close(fd);
+	address_format(&a.sock.any, out);
+	memcpy(strrchr(out, ':'), ":0", sizeof(":0"));
+	return found;
 }

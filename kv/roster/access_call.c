@@ -3,12 +3,10 @@
 #include "base/err.h"
 #include "kv/ask.h"
 
-static int ask(const struct kv_steer_route *route, const char *address, const struct kv_steer_frame *f,
+static int ask(const struct kv_steer_route *route, const char *address, struct kv_question q,
 	       struct kv_answer *a)
 {
-	const struct kv_question q = {route->transport, f->type, f->parts[0], f->parts[1],
-				      .probes = f->type == KV_WHO}; /* the first call to a node */
-
+	q.transport = route->transport;
 	return kv_ask(&q, address, route->deadline_ns, a);
 }
 
@@ -28,7 +26,7 @@ int kv_who_call(const struct kv_steer_route *route, const char *address, struct 
 		struct msg *m)
 {
 	struct kv_answer a = {0};
-	int err = ask(route, address, &(struct kv_steer_frame){.type = KV_WHO}, &a);
+	int err = ask(route, address, (struct kv_question){.type = KV_WHO, .probes = true}, &a);
 
 	return finish(&a, err ? err : kv_who_decode(a.e.body, out), address, m);
 }
@@ -36,18 +34,18 @@ int kv_who_call(const struct kv_steer_route *route, const char *address, struct 
 int kv_enrol_call(const struct kv_steer_route *route, const char *address,
 		  const struct net_secret *cluster, const struct net_public *creator, struct msg *m)
 {
-	const struct kv_steer_frame f = {
-		KV_ENROL, {{cluster->bytes, NET_KEY_SIZE}, {creator->bytes, NET_KEY_SIZE}}, 2};
+	const struct kv_question f = {
+		.type = KV_ENROL, {cluster->bytes, NET_KEY_SIZE}, {creator->bytes, NET_KEY_SIZE}};
 	struct kv_answer a = {0};
 
-	return finish(&a, ask(route, address, &f, &a), address, m);
+	return finish(&a, ask(route, address, f, &a), address, m);
 }
 
 int kv_secrets_call(const struct kv_steer_route *route, const char *address,
 		    struct net_secret **out, struct net_secret **former, struct msg *m)
 {
 	struct kv_answer a = {0};
-	int err = ask(route, address, &(struct kv_steer_frame){.type = KV_SECRET}, &a);
+	int err = ask(route, address, (struct kv_question){.type = KV_SECRET}, &a);
 
 	if (!err && former && a.e.body.len == (size_t)2 * NET_KEY_SIZE)
 		*former = net_secret_of(a.e.body.p + NET_KEY_SIZE);
@@ -64,11 +62,11 @@ int kv_secret_call(const struct kv_steer_route *route, const char *address, stru
 	return kv_secrets_call(route, address, out, NULL, m);
 }
 
-static struct kv_steer_frame rotation_frame(const struct kv_rotation *q, struct buf *request)
+static struct kv_question rotation_frame(const struct kv_rotation *q, struct buf *request)
 {
 	kv_rotation_encode(request, q);
 	buf_must(request);
-	return (struct kv_steer_frame){KV_ROTATE, {buf_slice(request)}, 1};
+	return (struct kv_question){.type = KV_ROTATE, buf_slice(request)};
 }
 
 int kv_rotate_call(const struct kv_steer_route *route, const char *address,
@@ -76,13 +74,13 @@ int kv_rotate_call(const struct kv_steer_route *route, const char *address,
 		   struct kv_rotation_state *out, struct msg *m)
 {
 	struct buf request = BUF_INIT;
-	struct kv_steer_frame f = rotation_frame(q, &request);
+	struct kv_question f = rotation_frame(q, &request);
 	struct kv_answer a = {0};
 	int err;
 
 	if (secret)
-		f.parts[f.part_count++] = slice_of(secret->bytes, NET_KEY_SIZE);
-	err = ask(route, address, &f, &a);
+		f.more = slice_of(secret->bytes, NET_KEY_SIZE);
+	err = ask(route, address, f, &a);
 	buf_release(&request);
 	return finish(&a, err ? err : kv_rotation_state_decode(a.e.body, out), address, m);
 }
@@ -90,8 +88,7 @@ int kv_rotate_call(const struct kv_steer_route *route, const char *address,
 int kv_rotate_steer(const struct kv_steer_route *route, const struct kv_rotation *q, struct msg *m)
 {
 	struct buf request = BUF_INIT, answer = BUF_INIT;
-	const struct kv_steer_frame f = rotation_frame(q, &request);
-	int err = kv_steer_send(route, &f, &answer, m);
+	int err = kv_steer_send(route, rotation_frame(q, &request), &answer, m);
 
 	buf_release(&request);
 	buf_release(&answer);
@@ -102,14 +99,13 @@ int kv_access_call(const struct kv_steer_route *route, const struct kv_access_re
 		   struct kv_roster *out, struct msg *m)
 {
 	struct buf request = BUF_INIT, answer = BUF_INIT;
-	struct kv_steer_frame f = {.type = KV_ACCESS, .part_count = 1};
 	struct kv_papers papers;
 	int err;
 
 	kv_access_request_encode(&request, q);
 	buf_must(&request);
-	f.parts[0] = buf_slice(&request);
-	err = kv_steer_send(route, &f, &answer, m);
+	err = kv_steer_send(route, (struct kv_question){.type = KV_ACCESS, buf_slice(&request)},
+			    &answer, m);
 	if (!err && (kv_papers_decode(buf_slice(&answer), &papers) != 0 ||
 		     kv_roster_decode(papers.roster, out) != 0))
 		err = msg_set(m, ERR_PROTO, "the membership record is malformed");
@@ -143,7 +139,7 @@ static struct kv_steer_route postponed(const struct kv_steer_route *route, uint6
 int kv_claim_check_call(const struct kv_steer_route *route, const struct net_secret *token,
 			const struct kv_steer *join, struct msg *m)
 {
-	struct kv_steer_frame f = {KV_CLAIM, {{token->bytes, NET_KEY_SIZE}}, 2};
+	struct kv_question f = {.type = KV_CLAIM, {token->bytes, NET_KEY_SIZE}};
 	const struct kv_claim claim = {.as_node = 1};
 	uint64_t begin_ns = env_mono_ns(route->env);
 	struct kv_steer_route later;
@@ -153,12 +149,12 @@ int kv_claim_check_call(const struct kv_steer_route *route, const struct net_sec
 	buf_add(&request, &claim, sizeof(claim));
 	kv_steer_encode(&request, join);
 	buf_must(&request);
-	f.parts[1] = buf_slice(&request);
-	err = kv_steer_send(route, &f, &answer, m);
+	f.more = buf_slice(&request);
+	err = kv_steer_send(route, f, &answer, m);
 	later = postponed(route, begin_ns);
 	if (err == ERR_ACCESS && (err = find_token(&later, token, m)) == 0) {
 		later = postponed(route, begin_ns);
-		err = kv_steer_send(&later, &f, &answer, m);
+		err = kv_steer_send(&later, f, &answer, m);
 		err = err == ERR_ACCESS ? 0 : err;
 	}
 	buf_release(&request);
@@ -169,10 +165,10 @@ int kv_claim_check_call(const struct kv_steer_route *route, const struct net_sec
 int kv_claim_call(const struct kv_steer_route *route, const struct net_secret *token,
 		  const struct kv_claim *claim, struct msg *m)
 {
-	const struct kv_steer_frame f = {
-		KV_CLAIM, {{token->bytes, NET_KEY_SIZE}, slice_of(claim, sizeof(*claim))}, 2};
+	const struct kv_question f = {
+		.type = KV_CLAIM, {token->bytes, NET_KEY_SIZE}, slice_of(claim, sizeof(*claim))};
 	struct buf answer = BUF_INIT;
-	int err = kv_steer_send(route, &f, &answer, m);
+	int err = kv_steer_send(route, f, &answer, m);
 
 	buf_release(&answer);
 	if (err == ERR_ACCESS)

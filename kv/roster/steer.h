@@ -5,6 +5,7 @@
 #ifndef PAXFS_KV_STEER_H
 #define PAXFS_KV_STEER_H
 
+#include "kv/ask.h"
 #include "kv/roster/report.h"
 #include "kv/transport.h"
 
@@ -76,14 +77,8 @@ struct kv_steer_route {
  * refusal as of kv_steer_apply. */
 int kv_steer_call(const struct kv_steer_route *route, const struct kv_steer *q, struct buf *papers,
 		  struct msg *m);
-
-struct kv_steer_frame {
-	uint8_t type;
-	struct slice parts[2];
-	unsigned part_count;
-};
-/* The same for any frame that the steward answers. */
-int kv_steer_send(const struct kv_steer_route *route, const struct kv_steer_frame *f, struct buf *answer,
+/* The same for any frame that the steward answers. It takes the transport of @route. */
+int kv_steer_send(const struct kv_steer_route *route, struct kv_question q, struct buf *answer,
 		  struct msg *m);
 
 int kv_steer_check_cluster(const struct kv_roster *r, const struct kv_steer *q,

@@ -15,7 +15,7 @@ struct search {
 	const struct kv_steer_route *route;
 	const char *rest; /* of the endpoints */
 	char address[ADDRESS_SIZE_MAX];
-	const struct kv_steer_frame *frame;
+	struct kv_question question;
 	unsigned hops;
 	unsigned refusals; /* since a node last let the caller in */
 	uint64_t pause_ns, step_ns;
@@ -38,13 +38,11 @@ static void next_endpoint(struct search *s)
 /* 0: the node has let the caller in. Its own error is in the envelope. */
 static int ask(struct search *s, struct kv_answer *a)
 {
-	const struct kv_steer_frame *f = s->frame;
-	const struct kv_question q = {s->route->transport, f->type, f->parts[0], .more = f->parts[1]};
-	int err = kv_ask(&q, s->address, env_mono_ns(s->route->env) + ATTEMPT_NS, a);
+	int err = kv_ask(&s->question, s->address, env_mono_ns(s->route->env) + ATTEMPT_NS, a);
 
 	if (a->e.err && a->e.err != ERR_ACCESS)
 		err = 0;
-	if (f->type == KV_CLAIM && a->e.err == ERR_NOT_LEADER && !a->e.map_version)
+	if (s->question.type == KV_CLAIM && a->e.err == ERR_NOT_LEADER && !a->e.map_version)
 		err = ERR_UNKNOWN_KEY; /* a refusal: all other answers tell a version */
 	if (!err)
 		s->refusals = 0;
@@ -119,23 +117,25 @@ static int search(struct search *s, struct kv_answer *a, struct buf *papers)
 	return s->verdict;
 }
 
-static int send_frame(const struct kv_steer_route *route, const struct kv_steer_frame *f,
+static int send_frame(const struct kv_steer_route *route, struct kv_question q,
 		      uint64_t step_ns, struct buf *answer, struct msg *m)
 {
-	struct search s = {.route = route, .frame = f, .rest = "", .verdict = ERR_UNREACHABLE, .m = m};
+	struct search s = {.route = route, .question = q, .rest = "", .verdict = ERR_UNREACHABLE};
 	struct kv_answer a = {0};
 	int err;
 
+	s.question.transport = route->transport;
 	s.step_ns = step_ns;
+	s.m = m;
 	err = search(&s, &a, answer);
 	kv_answer_release(&a);
 	return err;
 }
 
-int kv_steer_send(const struct kv_steer_route *route, const struct kv_steer_frame *f, struct buf *answer,
+int kv_steer_send(const struct kv_steer_route *route, struct kv_question q, struct buf *answer,
 		  struct msg *m)
 {
-	return send_frame(route, f, PAUSE_NS, answer, m);
+	return send_frame(route, q, PAUSE_NS, answer, m);
 }
 
 int kv_steer_call(const struct kv_steer_route *route, const struct kv_steer *q, struct buf *papers,
@@ -146,7 +146,7 @@ int kv_steer_call(const struct kv_steer_route *route, const struct kv_steer *q, 
 
 	kv_steer_encode(&request, q);
 	buf_must(&request);
-	err = send_frame(route, &(struct kv_steer_frame){KV_STEER, {buf_slice(&request)}, 1},
+	err = send_frame(route, (struct kv_question){.type = KV_STEER, buf_slice(&request)},
 			 q->op == KV_STEER_SWITCHED ? HURRY_NS : PAUSE_NS, papers, m);
 	buf_release(&request);
 	return err;

@@ -20,7 +20,6 @@ struct reach {
 };
 
 struct reach_way { /* all borrowed */
-	struct loop *loop;
 	struct kv_transport *transport;
 	const char *endpoints;
 	struct kv_memory *memory; /* for when no endpoint answers; may be NULL */

@@ -111,7 +111,7 @@ static bool fetch_newer_roster(struct census *c)
 		}
 	}
 	fetched = address &&
-		  kv_client_admin(c->way.transport, loop_env(c->way.loop), address, KV_PAPERS,
+		  kv_client_admin(c->way.transport, fiber_env(), address, KV_PAPERS,
 				  (struct slice){0}, c->way.wait_ns, &reply) == 0 &&
 		  census_offer(c, buf_slice(&reply));
 	buf_release(&reply);

@@ -16,11 +16,6 @@ int checkup_ask_vitals(const struct reach_way *w, const struct reach *r, uint32_
 	return reach_all(w, KV_VITALS, slice_str(window), out);
 }
 
-static uint64_t now_ns(const struct reach_way *w)
-{
-	return env_mono_ns(loop_env(w->loop));
-}
-
 /* *@unsettled: the judgement may only show that a leader is changing. */
 static int look(const struct reach_way *w, uint32_t window_s, struct checkup *out, bool *unsettled,
 		struct msg *m)
@@ -50,12 +45,12 @@ int checkup_take(const struct reach_way *w, uint32_t window_s, struct checkup *o
 {
 	bool unsettled = false, is_last = false;
 	int err = look(w, window_s, out, &unsettled, m);
-	uint64_t until_ns = now_ns(w) + HEALTH_ELECTION_NS;
+	uint64_t until_ns = env_mono_ns(fiber_env()) + HEALTH_ELECTION_NS;
 
 	while (!err && unsettled && !is_last) {
 		checkup_release(out);
 		err = fiber_sleep(LOOK_NS);
-		is_last = now_ns(w) >= until_ns;
+		is_last = env_mono_ns(fiber_env()) >= until_ns;
 		if (!err)
 			err = look(w, window_s, out, &unsettled, m);
 	}

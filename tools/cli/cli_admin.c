@@ -36,7 +36,7 @@ static bool make_cluster_id(struct admin *a, uint8_t out[KV_CLUSTER_ID_SIZE])
 
 static struct reach_way way_to(struct admin *a, const char *endpoints)
 {
-	return (struct reach_way){cli_of(a)->loop, a->transport, endpoints, NULL, REACH_WAIT_NS, 0};
+	return (struct reach_way){a->transport, endpoints, NULL, REACH_WAIT_NS, 0};
 }
 
 static void find_layout(struct admin *a, const char *endpoints, struct kv_layout *out)
@@ -85,8 +85,7 @@ struct admin *cli_admin_init(struct cli_admin *c, struct loop *l, struct kv_tran
 					       .on_wait = on_wait};
 
 	*c = (struct cli_admin){
-		.admin = {.host = &host, .transport = t, .env = loop_env(l), .fibers = loop_fibers(l)},
-		.loop = l};
+		.admin = {.host = &host, .transport = t, .env = loop_env(l), .fibers = loop_fibers(l)}};
 	return &c->admin;
 }
 

@@ -8,7 +8,6 @@
 
 struct cli_admin { /* needs no release */
 	struct admin admin;
-	struct loop *loop;
 	struct keyring *keyring;
 	struct patience waits;
 };

@@ -40,7 +40,7 @@ struct reach_way cli_way(const struct cli_session *s)
 {
 	uint64_t timeout_ns = s->options->timeout_ns ? s->options->timeout_ns : UINT64_MAX;
 
-	return (struct reach_way){s->loop, s->transport, s->endpoints, s->memory,
+	return (struct reach_way){s->transport, s->endpoints, s->memory,
 				  .wait_ns = u64_min(timeout_ns, REACH_WAIT_NS),
 				  .retry_ns = s->options->timeout_given ? timeout_ns : 0};
 }
@@ -92,7 +92,7 @@ int cli_store_trouble(struct cli_session *s)
 {
 	struct reach r;
 	struct msg m = {""};
-	struct reach_way way = {s->loop, s->transport, s->endpoints, s->memory, REACH_WAIT_NS, 0};
+	struct reach_way way = {s->transport, s->endpoints, s->memory, REACH_WAIT_NS, 0};
 	int err = reach_ask(&way, &r, &m);
 
 	if (s->keyring->trust.trouble == KV_TROUBLE_FULL && tell_refusal(s, ERR_ACCESS)) {

@@ -39,7 +39,6 @@
 #include "tools/commands/deploy/node_data.h"
 #include "tools/commands/deploy/node_successor.h"
 #include "tools/commands/deploy/service.h"
-#include "tools/ask/probe_port.h"
 
 static const char help[] =
 	"usage: paxfs node --id N --listen ADDRESS --data DIR [--join A,B,C] [OPTIONS]\n"
@@ -591,7 +590,7 @@ static int resolve_names(struct node_args *a)
 
 	if (a->cfg.join && cli_resolve(a->cfg.join, &a->join, &m) == ERR_INVAL)
 		return cli_usage("node", "--join %s", m.text);
-	if (!a->cfg.listen && (!a->join || !probe_own_side(a->join, a->listen)))
+	if (!a->cfg.listen && (!a->join || !net_own_side(a->join, a->listen)))
 		return cli_usage("node", "no interface leads to --join: correct it, or give --listen");
 	if (a->cfg.listen && net_resolve(a->cfg.listen, a->listen, &m) != 0)
 		return cli_usage("node", "--listen %s", m.text);

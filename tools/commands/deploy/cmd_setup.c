@@ -26,7 +26,6 @@
 #include "kv/site.h"
 #include "net/net.h"
 #include "tools/ask/interrupt.h"
-#include "tools/ask/probe_port.h"
 #include "tools/commands/access/cmd_access.h"
 #include "tools/commands/commands.h"
 #include "tools/commands/deploy/data_disks.h"
@@ -73,7 +72,7 @@ static int choose_host(struct setup *s)
 {
 	if (s->listen)
 		return node_service_resolve(s->command, s->listen, s->node.address);
-	if (s->token_file ? !probe_own_side(s->token.endpoints, s->node.address)
+	if (s->token_file ? !net_own_side(s->token.endpoints, s->node.address)
 			  : net_own_address("[::]:0", s->node.address, NULL) != 0)
 		return cli_usage(s->command, "%s: give --listen with one of `hostname -I`",
 				 s->token_file ? "no route leads to the store"

@@ -101,7 +101,7 @@ static void add_disks(const struct reach_way *way, struct reach *r, json_t *node
 /* Right after a start or an election, a member's first answer may still be on its way. */
 static void await_contact(struct census *c)
 {
-	struct env *env = loop_env(c->way.loop);
+	struct env *env = fiber_env();
 	uint64_t until_ns = env_mono_ns(env) + c->way.wait_ns;
 	struct msg m = {""};
 

@@ -12,7 +12,7 @@
 
 #include "base/child.h"
 #include "base/crc32c.h"
-#include "base/file_replace.h"
+#include "base/file.h"
 #include "base/logger.h"
 #include "csi/csi_command.h"
 

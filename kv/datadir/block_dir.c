@@ -14,7 +14,7 @@
 #include "base/check.h"
 #include "base/disk_id.h"
 #include "base/err.h"
-#include "base/file_replace.h"
+#include "base/file.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"

@@ -13,7 +13,7 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/failpoint.h"
-#include "base/file_replace.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "kv/datadir/datadir_copy.h"
 #include "kv/datadir/datadir_identity.h"
@@ -217,31 +217,22 @@ bool datadir_has(const struct datadir *d, const char *name)
 	return has;
 }
 
-bool datadir_holds(const char *path, const char *name)
-{
-	char *entry = mem_must_printf("%s/%s", path, name);
-	bool holds = access(entry, F_OK) == 0;
-
-	mem_free(entry);
-	return holds;
-}
-
 enum datadir_state datadir_state(const char *path)
 {
-	if (datadir_holds(path, DATADIR_MOVING_TOKEN))
+	if (file_exists(path, DATADIR_MOVING_TOKEN))
 		return DATADIR_IS_BEING_REPLACED;
-	if (datadir_holds(path, DATADIR_CLUSTER) || datadir_holds(path, DATADIR_CLUSTER_COPY))
-		return datadir_holds(path, DATADIR_FENCED) ? DATADIR_IS_FENCED : DATADIR_IS_MEMBER;
-	if (datadir_holds(path, DATADIR_NODE) || datadir_holds(path, DATADIR_NODE_COPY) ||
-	    datadir_holds(path, DATADIR_KEY))
+	if (file_exists(path, DATADIR_CLUSTER) || file_exists(path, DATADIR_CLUSTER_COPY))
+		return file_exists(path, DATADIR_FENCED) ? DATADIR_IS_FENCED : DATADIR_IS_MEMBER;
+	if (file_exists(path, DATADIR_NODE) || file_exists(path, DATADIR_NODE_COPY) ||
+	    file_exists(path, DATADIR_KEY))
 		return DATADIR_IS_MADE;
 	return DATADIR_IS_EMPTY;
 }
 
 bool datadir_has_lost_node(const char *path)
 {
-	return datadir_state(path) != DATADIR_IS_BEING_REPLACED && !datadir_holds(path, DATADIR_NODE) &&
-	       !datadir_holds(path, DATADIR_NODE_COPY);
+	return datadir_state(path) != DATADIR_IS_BEING_REPLACED && !file_exists(path, DATADIR_NODE) &&
+	       !file_exists(path, DATADIR_NODE_COPY);
 }
 
 /* ---- opening ---- */

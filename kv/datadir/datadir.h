@@ -36,9 +36,8 @@ enum datadir_state { /* README.md; the last two belong to a store */
 	DATADIR_IS_FENCED,
 };
 
-/* These three need no lock. What the caller may not look at counts as absent. */
+/* These two need no lock. What the caller may not look at counts as absent. */
 enum datadir_state datadir_state(const char *path);
-bool datadir_holds(const char *path, const char *name);
 bool datadir_has_lost_node(const char *path); /* no start can tell whose directory it is */
 
 /* Opens, or creates with parents, and locks. @node 0: whatever it says. @birth and @wall_ns are used

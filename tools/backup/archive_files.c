@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/file_replace.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "base/thread.h"
 #include "tools/backup/backup_internal.h"

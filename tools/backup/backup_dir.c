@@ -10,7 +10,7 @@
 
 #include "base/check.h"
 #include "base/err.h"
-#include "base/file_replace.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "base/u64.h"
 #include "tools/backup/archive_files.h"

@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/file_replace.h"
+#include "base/file.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/thread.h"

@@ -14,7 +14,7 @@
 
 #include "base/child.h"
 #include "base/err.h"
-#include "base/file_replace.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "mount/mount_row.h"
 #include "mount/mount_type.h"
@@ -69,7 +69,7 @@ bool local_store_is_marked(const struct local_store *s)
 	for (uint32_t i = 0; i < s->node_count && !is_marked; i++) {
 		char *dir = local_store_node_dir(s, s->nodes[i].id);
 
-		is_marked = datadir_holds(dir, DATADIR_ROSTER);
+		is_marked = file_exists(dir, DATADIR_ROSTER);
 		mem_free(dir);
 	}
 	return is_marked;

@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/file_replace.h"
+#include "base/file.h"
 #include "tests/lib/check.h"
 #include "tests/lib/scratch.h"
 

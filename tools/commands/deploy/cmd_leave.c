@@ -9,6 +9,7 @@
 
 #include "admin/admin.h"
 #include "base/err.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "kv/datadir/block_dir.h"
 #include "kv/node/node.h"
@@ -312,7 +313,7 @@ static int leave_machine(const struct leave *l, int dir)
 	if (l->deletes)
 		return finish_deletion(n->dir, dir);
 	fprintf(stderr, "kept %s, which may hold files and the cluster's key\n", n->dir);
-	if (service_has_file(n->dir, DATADIR_LEFT))
+	if (file_exists(n->dir, DATADIR_LEFT))
 		fprintf(stderr, "`paxfs leave --data %s --delete-data` deletes them\n", n->dir);
 	else if (l->data.id)
 		fprintf(stderr,
@@ -327,7 +328,7 @@ static int leave_machine(const struct leave *l, int dir)
 static int find_node(struct leave *l)
 {
 	if (l->dir && !node_service_of_dir(l->dir, &l->service) &&
-	    service_has_file(l->dir, DATADIR_LEFT) && realpath(l->dir, l->service.dir))
+	    file_exists(l->dir, DATADIR_LEFT) && realpath(l->dir, l->service.dir))
 		return CLI_OK;
 	return node_service_choose("leave", l->dir, &l->service);
 }
@@ -346,7 +347,7 @@ static int run(struct leave *l)
 	(void)keyring_open("", &l->keys, NULL);
 	if (!node_data_is_blank(l->service.dir)) /* else its disk may only be unmounted */
 		dir = open(l->service.dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (!service_has_file(l->service.dir, DATADIR_LEFT))
+	if (!file_exists(l->service.dir, DATADIR_LEFT))
 		rc = leave_store(l);
 	if (rc == CLI_OK)
 		rc = leave_machine(l, dir);

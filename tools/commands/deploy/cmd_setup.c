@@ -20,6 +20,7 @@
 #include "base/address_list.h"
 #include "base/child.h"
 #include "base/err.h"
+#include "base/file.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/datadir/block_dir.h"
@@ -152,7 +153,7 @@ static int check_label(const struct setup *s)
 {
 	if (strpbrk(s->label, "\"'\\$"))
 		return cli_usage(s->command, "--label must have no quote, \\ or $");
-	if (!service_has_file(SERVICE_SETTINGS, s->node.settings) ||
+	if (!file_exists(SERVICE_SETTINGS, s->node.settings) ||
 	    node_service_has_setting(&s->node, s->label))
 		return CLI_OK;
 	return cli_error(CLI_FAILED,
@@ -221,7 +222,7 @@ static int check_one_disk(const struct setup *s)
 	char *linked = block_dir_of_link(s->data_dir.fd, DATADIR_BLOCKS);
 	int rc = CLI_OK;
 
-	if (linked && !service_has_file(s->node.drop_ins, NODE_SERVICE_DROP_IN))
+	if (linked && !file_exists(s->node.drop_ins, NODE_SERVICE_DROP_IN))
 		rc = cli_error(CLI_FAILED, "the node in %s has its block files in %s: give --blocks",
 			       s->node.dir, linked);
 	mem_free(linked);
@@ -348,7 +349,7 @@ static void give_back_directory(const struct setup *s)
 			s->node.dir);
 		return;
 	}
-	if (service_has_file(s->node.drop_ins, NODE_SERVICE_DROP_IN)) /* its start may be pending */
+	if (file_exists(s->node.drop_ins, NODE_SERVICE_DROP_IN)) /* its start may be pending */
 		(void)service_ctl("stop", s->node.unit);
 	if (!s->token_file)
 		unpin(s);
@@ -491,7 +492,7 @@ static int install(struct setup *s)
 	if (rc == CLI_OK &&
 	    !node_service_of_dir(s->node.dir, &s->node)) /* a file in another form */
 		rc = service_check_file(files, text);
-	if (rc == CLI_OK && service_has_file(s->node.dir, DATADIR_LEFT))
+	if (rc == CLI_OK && file_exists(s->node.dir, DATADIR_LEFT))
 		rc = cli_error(CLI_FAILED,
 			       "the node in %s has left its store: first run `paxfs leave --data "
 			       "%s --delete-data`",
@@ -501,12 +502,12 @@ static int install(struct setup *s)
 	if (rc == CLI_OK && s->token_file && is_member(s))
 		rc = check_membership(s);
 	/* On a lost disk, systemd keeps starting the service, which would disturb the first run. */
-	if (rc == CLI_OK && service_has_file(dir, files->name) && !is_member(s) &&
+	if (rc == CLI_OK && file_exists(dir, files->name) && !is_member(s) &&
 	    !service_ctl("is-active", s->node.unit))
 		(void)service_ctl("stop", s->node.unit);
 	if (rc == CLI_OK)
 		rc = take_directories(s);
-	if (rc == CLI_OK && !(service_has_file(dir, files->name) && is_member(s)))
+	if (rc == CLI_OK && !(file_exists(dir, files->name) && is_member(s)))
 		rc = first_run(s);
 	if (rc == CLI_OK) {
 		fprintf(stderr, "the node at %s keeps its data in %s%s%s\n", s->node.address,

@@ -9,6 +9,7 @@
 
 #include "admin/admin.h"
 #include "base/err.h"
+#include "base/file.h"
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/datadir/datadir.h"
@@ -95,14 +96,14 @@ static char *known_peers(const struct datadir *d, const char *join)
 static int get_admission(struct datadir *d, const char *join)
 {
 	char *peers = known_peers(d, join);
-	char *key = datadir_holds(d->path, DATADIR_KEY) ? datadir_path(d, DATADIR_KEY) : NULL;
+	char *key = file_exists(d->path, DATADIR_KEY) ? datadir_path(d, DATADIR_KEY) : NULL;
 	struct steering s = {
 		.options = {.endpoints = peers, .key_file = key, .timeout_ns = CLI_TIMEOUT_NS},
 		.run = ask_store,
 		.ctx = d};
 	int rc;
 
-	if (datadir_holds(d->path, DATADIR_REPLACED))
+	if (file_exists(d->path, DATADIR_REPLACED))
 		rc = cli_error(CLI_FAILED,
 			       "%s/%s holds an earlier node: remove it once "
 			       "`paxfs scrub --wait` finds the other nodes' copies sound",
@@ -180,9 +181,9 @@ static int prepare(struct kv_node_config *cfg, bool is_damaged, struct node_succ
 
 	(void)datadir_inspect(cfg->dir, &d, NULL); /* its identity may be lost */
 	if (is_damaged || state == DATADIR_IS_BEING_REPLACED ||
-	    (state == DATADIR_IS_FENCED && datadir_holds(d.path, DATADIR_ORDER)))
+	    (state == DATADIR_IS_FENCED && file_exists(d.path, DATADIR_ORDER)))
 		rc = replace(&d, cfg->join);
-	out->exists = datadir_holds(d.path, DATADIR_REJOIN);
+	out->exists = file_exists(d.path, DATADIR_REJOIN);
 	if (out->exists)
 		cfg->id = 0;
 	if (datadir_state(d.path) >= DATADIR_IS_MEMBER)

@@ -27,7 +27,6 @@ bool service_start_soon(const char *unit); /* does not wait for the unit */
 /* Asks systemd to move this process into a scope that stops like a network mount. The scope gets
  * SIGTERM then, but no SIGKILL. */
 bool service_ask_for_scope(void);
-bool service_has_file(const char *dir, const char *name);
 /* Fails if the file exists, and does not end with @tail. */
 int service_check_file(const struct service_file *f, const char *tail);
 /* Writes the missing files, then starts and enables the unit. A failure removes them again. */

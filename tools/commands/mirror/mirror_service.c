@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/mem.h"
 #include "tools/commands/deploy/service.h"
 #include "tools/commands/mirror/cmd_mirror.h"
@@ -41,7 +42,7 @@ int mirror_service_install(const struct cli_session *s, const uint8_t store[KV_C
 	static const char *const keys[] = {"PAXFS_ENDPOINTS", "PAXFS_KEY_DIR", "PAXFS_KEY_FILE"};
 	struct names n = names_of(store);
 	struct service_file file = {.dir = SERVICE_SETTINGS, .name = n.settings};
-	bool exists = service_has_file(file.dir, file.name);
+	bool exists = file_exists(file.dir, file.name);
 	struct buf text = BUF_INIT;
 	char path[PATH_MAX];
 	int rc = CLI_OK;
@@ -72,7 +73,7 @@ int mirror_service_remove(const uint8_t store[KV_CLUSTER_ID_SIZE])
 {
 	struct names n = names_of(store);
 
-	if (geteuid() != 0 || !service_has_file(SERVICE_SETTINGS, n.settings))
+	if (geteuid() != 0 || !file_exists(SERVICE_SETTINGS, n.settings))
 		return CLI_OK; /* a service that remains ends by itself */
 	if (!service_ctl("disable", n.unit) || !service_ctl("stop", n.unit))
 		return cli_error(CLI_FAILED, "cannot stop %s", n.unit);

@@ -18,6 +18,7 @@
 
 #include "base/address_list.h"
 #include "base/child.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "base/proc.h"
 #include "mount/mount.h"
@@ -128,7 +129,7 @@ static int make_plan(struct plan *p, const char *path, const char *options)
 		return cli_error(CLI_FAILED, "mount point %s: %s", path, strerror(errno));
 	if (!name_service(p, real))
 		return cli_error(CLI_FAILED, "systemd cannot name a service after %s", real);
-	for (unsigned i = 0; i < KEYS && service_has_file(SERVICE_SETTINGS, p->name); i++)
+	for (unsigned i = 0; i < KEYS && file_exists(SERVICE_SETTINGS, p->name); i++)
 		if (check_setting(p, keys[i], values[i] ? values[i] : "") != CLI_OK)
 			return CLI_FAILED;
 	return CLI_OK;
@@ -147,7 +148,7 @@ void persist_warn_of_edits(const char *place)
 {
 	struct plan p;
 
-	if (name_service(&p, place) && service_has_file(SERVICE_SETTINGS, p.name))
+	if (name_service(&p, place) && file_exists(SERVICE_SETTINGS, p.name))
 		(void)needs_restart(&p);
 }
 
@@ -155,7 +156,7 @@ void persist_advise_option(const char *place, struct msg *out)
 {
 	struct plan p;
 
-	if (name_service(&p, place) && service_has_file(SERVICE_SETTINGS, p.name))
+	if (name_service(&p, place) && file_exists(SERVICE_SETTINGS, p.name))
 		msg_set(out, 0,
 			"put it into OPTIONS in " SERVICE_SETTINGS "/%s, and run "
 			"`systemctl restart '%s'`",
@@ -236,7 +237,7 @@ static int start_mount(struct plan *p, const char *path, uint64_t timeout_ns)
 	else if (bare >= 0)
 		cli_error(0, STAYS_WRITABLE, path, strerror(errno));
 	rc = service_install(p->unit, &p->file, 1);
-	if (!service_has_file(p->file.dir, p->name) && set_immutable(bare, false))
+	if (!file_exists(p->file.dir, p->name) && set_immutable(bare, false))
 		fprintf(stderr, "made %s writable again\n", path);
 	if (bare >= 0)
 		close(bare);
@@ -256,7 +257,7 @@ int persist_install(const char *path, const char *options, const struct cli_clie
 		return rc;
 	p.file.text = text = mem_must_printf("ENDPOINTS='%s'\nCLUSTER='%s'\n%s", store->endpoints,
 					     cluster, p.settings);
-	if (service_has_file(p.file.dir, p.name))
+	if (file_exists(p.file.dir, p.name))
 		rc = follow_same_store(&p, store->endpoints, cluster, typed);
 	if (rc == CLI_OK)
 		rc = start_mount(&p, path, store->timeout_ns);

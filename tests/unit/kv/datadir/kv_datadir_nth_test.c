@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "kv/datadir/datadir.h"
 #include "tests/lib/check.h"
@@ -200,7 +201,7 @@ static int start_damaged(struct msg *m)
 	int err = 0;
 
 	(void)datadir_inspect(dir_path, &d, NULL);
-	if (datadir_state(dir_path) == DATADIR_IS_MEMBER && datadir_holds(dir_path, "replace"))
+	if (datadir_state(dir_path) == DATADIR_IS_MEMBER && file_exists(dir_path, "replace"))
 		err = datadir_replace_begin(&d, "there", "granted", m);
 	if (!err && datadir_state(dir_path) == DATADIR_IS_BEING_REPLACED)
 		err = datadir_replace_finish(&d, m);

@@ -1,6 +1,6 @@
-/* Replaces a small file durably: write a draft, sync it, rename it, sync the directory. */
-#ifndef PAXFS_BASE_FILE_REPLACE_H
-#define PAXFS_BASE_FILE_REPLACE_H
+/* Small files by name. */
+#ifndef PAXFS_BASE_FILE_H
+#define PAXFS_BASE_FILE_H
 
 #include <stdbool.h>
 
@@ -13,9 +13,10 @@ struct file_replace_options {
 	void (*before_rename)(const char *path); /* for failpoints; may be NULL */
 };
 
-/* @dir and @path as for openat(2). Returns 0 or an errno; either way the file is whole, and the
- * draft is gone. */
+/* Writes a draft, syncs it, renames it, and syncs the directory. @dir and @path as for openat(2).
+ * Returns 0 or an errno; either way the file is whole, and the draft is gone. */
 int file_replace(int dir, const char *path, struct slice bytes, struct file_replace_options o);
 int file_sync(int dir, const char *path); /* a file or a directory; 0 or an errno */
+bool file_exists(const char *dir, const char *name); /* false also if the caller may not look */
 
 #endif

@@ -1,4 +1,4 @@
-#include "base/file_replace.h"
+#include "base/file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -66,4 +66,13 @@ int file_replace(int dir, const char *path, struct slice bytes, struct file_repl
 		(void)unlinkat(dir, draft, 0);
 	mem_free(draft);
 	return error ? error : sync_parent(dir, path);
+}
+
+bool file_exists(const char *dir, const char *name)
+{
+	char *path = mem_must_printf("%s/%s", dir, name);
+	bool exists = access(path, F_OK) == 0;
+
+	mem_free(path);
+	return exists;
 }

@@ -104,8 +104,8 @@ static int decide(struct cli_session *s, const struct rescue_args *a, struct kv_
 
 static int run(struct cli_session *s, void *ctx)
 {
-	uint64_t begin_ns = env_mono_ns(loop_env(s->loop));
 	struct reach_way way = cli_way(s);
+	struct kv_layout layout;
 	struct rescue_args *a = ctx;
 	struct kv_rescue *r;
 	struct msg m = {""};
@@ -116,8 +116,13 @@ static int run(struct cli_session *s, void *ctx)
 	a->cfg.endpoints = s->endpoints;
 	a->cfg.timeout_ns = a->o.timeout_ns;
 	a->cfg.knocks_twice = a->o.timeout_given;
-	while (reach_tries_again(&way, begin_ns, err = kv_rescue_survey(&a->cfg, &r, &m)))
+	err = kv_rescue_survey(&a->cfg, &r, &m);
+	/* The survey takes a refused key for silence. This wait ends at a refusal. */
+	if (err == ERR_UNREACHABLE && way.retry_ns && reach_layout(&way, &layout, NULL) == 0) {
+		kv_layout_release(&layout);
 		kv_rescue_free(r);
+		err = kv_rescue_survey(&a->cfg, &r, &m);
+	}
 	rc = err ? cli_error(cli_exit_code(err), "%s", m.text) : decide(s, a, r);
 	kv_rescue_free(r);
 	return rc;

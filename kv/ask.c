@@ -16,7 +16,8 @@ int kv_answer_fail(struct kv_answer *a, int err)
 {
 	const char *why = err ? err_text(err) : "";
 
-	if (a->listens && err == ERR_TIMEOUT)
+	a->frozen = a->listens && err == ERR_TIMEOUT;
+	if (a->frozen)
 		why = KV_WHY_FROZEN;
 	else if (a->listens && (err == ERR_CLOSED || err == ERR_PROTO || err == ERR_UNREACHABLE))
 		why = "answers, but not like a paxfs node";
@@ -34,7 +35,7 @@ int kv_ask(const struct kv_question *q, const char *address, uint64_t deadline_n
 	int err;
 
 	a->e = (struct kv_envelope){0};
-	a->listens = false;
+	a->listens = a->frozen = false;
 	if (q->probes && t->probe) {
 		uint64_t begin_ns = env_mono_ns(fiber_env()), took_ns;
 

@@ -22,7 +22,7 @@ struct kv_answer { /* zero-initialise */
 	char address[ADDRESS_SIZE_MAX];
 	int err;	      /* the transport's or the node's */
 	char why[64];	      /* with @err, for people: "connection refused" */
-	bool listens;	      /* a probe has found the port open */
+	bool listens, frozen; /* a probe has found the port open; and then no answer came */
 	struct kv_envelope e; /* zeros unless the node has answered; the body points into @frame */
 	struct buf frame;
 };

@@ -135,6 +135,7 @@ static void take_node(struct round *r, const struct kv_answer *report, struct kv
 	if (!status->err && err != ERR_UNSUPPORTED)
 		kv_answer_fail(status, err);
 	reach_take_status(&n, status, status->address);
+	r->census.nodes[n.id].frozen = n.frozen;
 	if (n.err)
 		memcpy(r->census.nodes[n.id].why, n.why, sizeof(n.why));
 	else

@@ -187,7 +187,7 @@ uint32_t census_copies(const struct census *c, uint32_t group)
 
 static bool is_frozen(const struct census *c, uint32_t node)
 {
-	return !c->survey.of[node] && strcmp(c->nodes[node].why, KV_WHY_FROZEN) == 0;
+	return !c->survey.of[node] && c->nodes[node].frozen;
 }
 
 static enum kv_repair repair_of(const struct census *c, uint32_t node, uint32_t group)

@@ -10,7 +10,7 @@ struct census_node {
 	char version[32]; /* of its program; "": not known */
 	char why[64];	  /* it has no report */
 	uint64_t disk_used; /* bytes of its engine and log, by its status */
-	bool passed_over; /* it is known to be silent */
+	bool passed_over, frozen; /* it is known to be silent; its port is open all the same */
 };
 
 struct census {

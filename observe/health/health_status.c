@@ -131,7 +131,7 @@ void health__judge_status(const struct health_facts *f, struct health *h)
 		if (n->err) {
 			health__find(h, HEALTH_WARNING, HEALTH_NODE_DOWN, n->id,
 				     "node %u at %s is down: %s%s", n->id, n->address, n->why,
-				     reach_advice(n->why));
+				     n->frozen ? REACH_IF_FROZEN : "");
 			continue;
 		}
 		if (n->vitals_err && n->vitals_err != ERR_UNSUPPORTED)

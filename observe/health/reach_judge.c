@@ -16,6 +16,7 @@ void reach_take_status(struct reach_node *n, struct kv_answer *a, const char *ad
 		kv_answer_fail(a, ERR_IDENTITY);
 	}
 	n->err = a->err;
+	n->frozen = a->frozen;
 	memcpy(n->why, a->why, sizeof(n->why));
 }
 
@@ -110,16 +111,10 @@ static bool tell_leaderless(const struct reach *r, struct msg *m)
 	return false;
 }
 
-const char *reach_advice(const char *text)
-{
-	if (!strstr(text, KV_WHY_FROZEN))
-		return "";
-	return "; such a process is frozen or overloaded: resume it (`kill -CONT PID`), or restart it";
-}
-
 int reach_judge(const struct reach *r, struct msg *m)
 {
 	uint32_t down = 0;
+	bool frozen = false;
 
 	msg_set(m, 0, "%s", "");
 	if (!reach_lacks_majority(r, m) && !tell_leaderless(r, m))
@@ -127,12 +122,13 @@ int reach_judge(const struct reach *r, struct msg *m)
 	for (uint32_t i = 0; i < r->count; i++) {
 		const struct reach_node *n = &r->nodes[i];
 
+		frozen |= n->frozen && down < NODES_TOLD;
 		if (n->err && down++ < NODES_TOLD)
 			msg_add(m, "%s node %u at %s: %s", down == 1 ? ";" : ",", n->id, n->address,
 				n->why);
 	}
 	if (down > NODES_TOLD)
 		msg_add(m, ", and %u more", down - NODES_TOLD);
-	msg_add(m, "%s", reach_advice(m->text));
+	msg_add(m, "%s", frozen ? REACH_IF_FROZEN : "");
 	return ERR_UNREACHABLE;
 }

@@ -9,6 +9,7 @@ struct reach_node {
 	const char *address;	      /* of the layout */
 	int err;		      /* 0: it answers, and @status is set */
 	char why[64];		      /* with @err, in the system's words: "connection refused" */
+	bool frozen;		      /* with @err: its port is open */
 	struct kv_node_status status; /* released with the rest */
 	int vitals_err;		      /* for health: why it gave none. ERR_UNSUPPORTED: it is older */
 };
@@ -41,8 +42,8 @@ int reach_judge(const struct reach *r, struct msg *m);
 /* Adds "no majority: ..." to @m, if a group has none. */
 bool reach_lacks_majority(const struct reach *r, struct msg *m);
 
-/* "; " and what to do, if @text tells of a frozen node; else "". */
-const char *reach_advice(const char *text);
+#define REACH_IF_FROZEN                                                                            \
+	"; such a process is frozen or overloaded: resume it (`kill -CONT PID`), or restart it"
 
 /* "0-4, 7" */
 void reach_ranges(const uint32_t *sorted, uint32_t count, char *out, size_t size);

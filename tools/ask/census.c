@@ -60,6 +60,7 @@ static int ask_nodes(struct census *c, uint8_t type, const char *body,
 	err = reach_all(&c->way, type, slice_str(body), &a);
 	for (uint32_t i = 0; !err && i < a.count; i++) {
 		take(c, &a.of[i]);
+		c->nodes[a.of[i].node].frozen = a.of[i].frozen;
 		if (a.of[i].err)
 			memcpy(c->nodes[a.of[i].node].why, a.of[i].why, sizeof(a.of[i].why));
 	}
@@ -148,6 +149,7 @@ int census_of_reach(const struct reach_way *w, const struct reach *r, struct cen
 	kv_roster_of_birth(&c->roster, &r->layout);
 	for (const struct reach_node *n = r->nodes; n < r->nodes + r->count; n++) {
 		c->nodes[n->id].passed_over = n->err != 0;
+		c->nodes[n->id].frozen = n->frozen;
 		memcpy(c->nodes[n->id].why, n->why, sizeof(n->why));
 		memcpy(c->nodes[n->id].version, n->status.version, sizeof(n->status.version));
 		c->nodes[n->id].disk_used = census_disk_used(&n->status);

@@ -26,7 +26,7 @@ bool reach_tries_again(const struct reach_way *w, uint64_t begin_ns, int err)
 static int take_layout(struct kv_answers *a, const uint8_t *cluster, struct kv_layout *out,
 		       struct msg *m)
 {
-	bool have = false, fresh = false;
+	bool have = false, fresh = false, frozen = false;
 	int refusal = 0;
 	struct kv_layout l;
 
@@ -40,6 +40,7 @@ static int take_layout(struct kv_answers *a, const uint8_t *cluster, struct kv_l
 			refusal = q->err;
 		if (q->err == ERR_UNKNOWN_KEY && !refusal)
 			refusal = q->err;
+		frozen |= q->frozen;
 		if (q->err)
 			continue;
 		if ((have && l.version <= out->version) ||
@@ -62,8 +63,7 @@ static int take_layout(struct kv_answers *a, const uint8_t *cluster, struct kv_l
 	msg_set(m, 0, a->count == 1 ? "no node answers at" : "no node answers:");
 	for (uint32_t i = 0; i < a->count; i++)
 		msg_add(m, "%s %s: %s", i ? "," : "", a->of[i].address, a->of[i].why);
-	if (m)
-		msg_add(m, "%s", reach_advice(m->text));
+	msg_add(m, "%s", frozen ? REACH_IF_FROZEN : "");
 	return ERR_UNREACHABLE;
 }
 

@@ -50,6 +50,7 @@ static void stop(struct reach *r, uint32_t node, const char *why)
 	kv_node_status_release(&n->status);
 	n->err = ERR_UNREACHABLE;
 	snprintf(n->why, sizeof(n->why), "%s", why);
+	n->frozen = strcmp(why, KV_WHY_FROZEN) == 0;
 }
 
 static void ranges(void)

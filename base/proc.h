@@ -12,7 +12,6 @@
 #define PROC_NAME_SIZE 16u
 #define PROC_PATH_SIZE 64u
 #define PROC_CALL_ARGS 6u
-#define PROC_NO_ID     UINT32_MAX
 
 enum proc_result {
 	PROC_SEEN,

@@ -112,11 +112,4 @@ int fs_tree_make(struct fs_tree_maker *k, const struct fs_tree_entry *e, fs_tree
 int fs_tree_make_finish(struct fs_tree_maker *k, struct msg *m);
 void fs_tree_maker_free(struct fs_tree_maker *k); /* at any point: what is made stays. Takes NULL */
 
-/* ---- both ---- */
-
-/* Makes all that @w gives, and finishes. @each, which may be NULL, hears of each entry before it is
- * made, and must not block. */
-int fs_tree_copy(struct fs_tree_walk *w, struct fs_tree_maker *k,
-		 void (*each)(void *ctx, const struct fs_tree_entry *e), void *ctx, struct msg *m);
-
 #endif

@@ -561,25 +561,3 @@ void fs_tree_maker_free(struct fs_tree_maker *k)
 	buf_release(&k->name);
 	mem_free(k);
 }
-
-static int read_walk(void *ctx, uint64_t *offset, struct slice *data, struct msg *m)
-{
-	return fs_tree_read(ctx, offset, data, m);
-}
-
-int fs_tree_copy(struct fs_tree_walk *w, struct fs_tree_maker *k,
-		 void (*each)(void *ctx, const struct fs_tree_entry *e), void *ctx, struct msg *m)
-{
-	for (;;) {
-		const struct fs_tree_entry *e;
-		int err = fs_tree_next(w, &e, m);
-
-		if (err || !e)
-			return err ? err : fs_tree_make_finish(k, m);
-		if (each)
-			each(ctx, e);
-		err = fs_tree_make(k, e, read_walk, w, m);
-		if (err)
-			return err;
-	}
-}

@@ -164,3 +164,22 @@ void tc_expect_same(struct fsx_mount *m, fs_ino a, fs_ino b)
 	CHECK_INT_EQ(fsc_entries(m, a), fsc_entries(m, b));
 	CHECK_OK(fs_readdir(m->fs, a, 0, false, same_child, &(struct other){m, b}));
 }
+
+static int read_walk(void *ctx, uint64_t *offset, struct slice *data, struct msg *m)
+{
+	return fs_tree_read(ctx, offset, data, m);
+}
+
+int tc_copy(struct fs_tree_walk *w, struct fs_tree_maker *k)
+{
+	for (;;) {
+		const struct fs_tree_entry *e;
+		int err = fs_tree_next(w, &e, NULL);
+
+		if (err || !e)
+			return err ? err : fs_tree_make_finish(k, NULL);
+		err = fs_tree_make(k, e, read_walk, w, NULL);
+		if (err)
+			return err;
+	}
+}

@@ -118,7 +118,7 @@ static void expect_restored(struct story *s, const char *path)
 	struct fs_tree_walk *w = fs_tree_walk_new(s->frozen.fs, s->top, NULL, NULL);
 	struct fs_tree_maker *k = fs_tree_maker_new(s->m->fs, ROOT, slice_str("reference"));
 
-	CHECK_OK(fs_tree_copy(w, k, NULL, NULL, NULL));
+	CHECK_OK(tc_copy(w, k));
 	fs_tree_walk_free(w);
 	fs_tree_maker_free(k);
 	tc_expect_same(s->m, at(s, "reference"), at(s, path));

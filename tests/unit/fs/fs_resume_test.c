@@ -38,7 +38,7 @@ static int copy(struct fsx_mount *m, fs_ino top, const char *name, int changes)
 	real_exec = m->executor.exec;
 	m->executor.exec = mortal_exec;
 	fs_tree_maker_mark(k, "marker");
-	err = fs_tree_copy(w, k, NULL, NULL, NULL);
+	err = tc_copy(w, k);
 	fs_tree_walk_free(w);
 	fs_tree_maker_free(k);
 	m->executor.exec = real_exec;

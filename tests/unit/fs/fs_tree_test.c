@@ -13,7 +13,7 @@ static int copy(struct fs *from, fs_ino top, struct fs *to, fs_ino dir, const ch
 {
 	struct fs_tree_walk *w = fs_tree_walk_new(from, top, NULL, NULL);
 	struct fs_tree_maker *k = fs_tree_maker_new(to, dir, slice_str(name));
-	int err = fs_tree_copy(w, k, NULL, NULL, NULL);
+	int err = tc_copy(w, k);
 
 	fs_tree_walk_free(w);
 	fs_tree_maker_free(k);

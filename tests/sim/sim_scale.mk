@@ -7,8 +7,7 @@ $(BUILD)/paxfs-scale: $(SCALE_SRC:%.c=$(BUILD)/%.o) $(call libs_of,kv_node)
 	$(call LINK,$(foreach w,$(SCALE_WRAP),-Xlinker --wrap=$(w)))
 
 .PHONY: sim-scale
-COSTS ?= tests/sim/scale/measured.txt
 sim-scale: $(BUILD)/paxfs-scale ## Predict the throughput of 16 and 100 nodes (COSTS=file of `bench/run.sh cost`)
-	@$(BUILD)/paxfs-scale $(COSTS)
+	@$(BUILD)/paxfs-scale $(or $(COSTS),--tuned tests/sim/scale/measured.txt)
 
 sim-test: $(BUILD)/paxfs-scale

@@ -1,5 +1,6 @@
 /* paxfs-scale: fits the cost model, compares it with the measured throughput, and predicts larger
  * clusters. */
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,7 +10,7 @@
 
 #include "tests/sim/scale/scale.h"
 
-#define TOLERANCE   0.2
+#define TOLERANCE   0.2 /* for measured.txt, to which the disk's constants are tuned */
 #define LINEAR_MIN  0.8
 #define BASE_NODES  3u /* the fewest that keep three copies */
 #define MANY_NODES  16u
@@ -17,7 +18,8 @@
 #define VALUE_BYTES 256u
 #define SATURATING  256u /* callers */
 
-static bool quick;
+static bool quick, is_tuned;
+static double largest_error;
 static unsigned passed, failed;
 
 /* A process has one world, so each measurement gets a process. */
@@ -65,7 +67,7 @@ static void print_costs(const struct scale_costs *c)
 }
 
 /* Compares the model with the mean of all rounds of a load, if @row is the first of them. Only
- * small puts can fail: docs/internals/balancing.md gives the model's error for other loads. */
+ * small puts of the tuned input can fail: a change of the product or the model has then moved them. */
 static void reproduce(const struct scale_rows *rows, const struct scale_row *row,
 		      const struct scale_costs *costs)
 {
@@ -86,10 +88,10 @@ static void reproduce(const struct scale_rows *rows, const struct scale_row *row
 		return;
 	model = simulate(&setup, costs).per_second;
 	ratio = model * rounds / sum;
+	largest_error = fmax(largest_error, fabs(ratio - 1));
 	printf("| %u | %u | %s | %u | %u | %u | %.0f | %.0f | %.2f%s |\n", l->nodes, l->groups,
 	       l->reads ? "get" : "put", l->callers, l->bytes, rounds, sum / rounds, model, ratio,
-	       judge(!l->reads && l->bytes == VALUE_BYTES,
-		     ratio >= 1 - TOLERANCE && ratio <= 1 + TOLERANCE));
+	       judge(is_tuned && !l->reads && l->bytes == VALUE_BYTES, fabs(ratio - 1) <= TOLERANCE));
 }
 
 static const struct forecast {
@@ -163,8 +165,9 @@ int main(int argc, char **argv)
 
 	quick = argc == 3 && strcmp(argv[1], "--quick") == 0;
 	grown = argc == 3 && strcmp(argv[1], "--grown") == 0;
-	if (argc != 2 + (quick || grown) || argv[argc - 1][0] == '-') {
-		fputs("usage: paxfs-scale [--quick | --grown] FILE\nFILE has the rows of "
+	is_tuned = quick || (argc == 3 && strcmp(argv[1], "--tuned") == 0);
+	if (argc != 2 + (is_tuned || grown) || argv[argc - 1][0] == '-') {
+		fputs("usage: paxfs-scale [--tuned | --quick | --grown] FILE\nFILE has the rows of "
 		      "`bench/run.sh cost`.\n",
 		      stderr);
 		return 2;
@@ -179,6 +182,8 @@ int main(int argc, char **argv)
 		     "| ratio |");
 		for (uint32_t i = 0; i < rows.count; i++)
 			reproduce(&rows, &rows.at[i], &costs);
+		printf("\nThe model is off by up to %.0f %%, and its predictions may be, too.\n",
+		       100 * largest_error);
 		predict_all(&costs);
 	}
 	predict_growth(quick ? QUICK_GROWN : SCALE_NODES_MAX, &costs);

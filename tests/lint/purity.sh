@@ -53,6 +53,6 @@ problems_from < <(impure_calls "${pure[@]}")
 problems_from < <(errno_uses "${pure[@]}")
 
 # In base/, system calls are made by the logger, for children, files and /proc; err.c knows the numbers; fibers map stacks.
-mapfile -t files < <(c_files base | grep -vxE 'base/(child|err|file_replace|logger|proc)\.c')
+mapfile -t files < <(c_files base | grep -vxE 'base/(child|err|file|logger|proc)\.c')
 problems_from < <(errno_uses "${files[@]}")
 finish

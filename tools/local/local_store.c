@@ -99,7 +99,8 @@ static char *addresses(const struct local_store *s, bool of_members)
 	for (const struct local_node *n = s->nodes; n < s->nodes + s->node_count; n++) {
 		char *shorter = out;
 
-		if (!n->address[0] || (of_members && local_store_state(s, n->id) < DATADIR_IS_MEMBER))
+		if (!n->address[0] || (of_members && (local_store_state(s, n->id) < DATADIR_IS_MEMBER ||
+						      local_store_has_lost(s, n->id))))
 			continue;
 		out = mem_must_printf("%s%s%s", shorter, shorter[0] ? "," : "", n->address);
 		mem_free(shorter);

@@ -418,7 +418,7 @@ test_sigterm_ends_the_wait() {
 }
 
 test_the_pause_is_short() { # other tests may take the processors, so the best of five counts
-	local i inodes=${UPGRADE_INODES:-2000}
+	local i inodes=${UPGRADE_INODES:-2000} limit_ms=$((1000 << ${GUEST_SHIFT:-0}))
 	ulimit -n 2048
 	remount cache=fsync
 	mkdir "$MNT2"/{open,known}
@@ -431,9 +431,9 @@ test_the_pause_is_short() { # other tests may take the processors, so the best o
 		finish
 		[ "$(mount_figure "$MNT2" inodes)" -gt "$inodes" ]
 		note "1000 open files, $(mount_figure "$MNT2" inodes) inodes: $(longest_of crowd) ms"
-		[ "$(longest_of crowd)" -ge 1000 ] || return 0
+		[ "$(longest_of crowd)" -ge $limit_ms ] || return 0
 	done
-	die "each pause took a second or more"
+	die "each pause took $limit_ms ms or more"
 }
 test_fsck_is_clean() {
 	unmount_quietly "$MNT2"

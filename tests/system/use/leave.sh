@@ -51,6 +51,27 @@ test_a_second_disk_gets_a_free_port() {
 	for _ in 1 2; do on n2 paxfs join --data /disk2 -o json <"$T/token" | jq -e '.address == "10.0.0.2:7401"'; done
 	on n1 paxfs balance --wait
 }
+signal_nodes() { # signal_nodes SIGNAL
+	on n1 "systemctl kill -s $1 paxfs-node@7400"
+	on n2 "systemctl kill -s $1 paxfs-node@7400 paxfs-node@7401"
+}
+outlasts_a_stall() { # outlasts_a_stall MACHINE COMMAND...: the stall lasts until another command has given up
+	local pid
+	signal_nodes STOP
+	on "$@" --timeout 100s <"$T/token" >"$T/stalled" 2>&1 &
+	pid=$!
+	fails on n1 paxfs nodes --timeout 8s
+	signal_nodes CONT
+	wait $pid || die "$(cat "$T/stalled")"
+}
+test_the_commands_of_a_service_outlast_a_stall() {
+	grant node passing
+	outlasts_a_stall n2 paxfs join --data /disk3 --listen 10.0.0.2:7410
+	outlasts_a_stall n2 paxfs readdress 10.0.0.2 --data /disk3
+	outlasts_a_stall n2 paxfs leave --data /disk3 --delete-data
+	outlasts_a_stall n1 paxfs setup --data /data --label rack=a
+	is_whole
+}
 test_a_run_by_root_keeps_the_service_working() {
 	on n1 'systemctl stop paxfs-node@7400; mkfifo ready
 		paxfs node --data /data --listen 10.0.0.1 --ready-fd 9 9>ready & read <ready; kill $!; wait $!'

@@ -80,7 +80,7 @@ forms() {
 		init --endpoints $EP
 	EOF
 }
-untried() { # these ask no node, or belong to a service of the machine (leave.sh, services.sh)
+untried() { # these ask no node, or belong to a service of the machine (leave.sh stalls those)
 	printf '%s\n' umount 'access key' 'access forget' setup join leave readdress
 }
 usage_forms() { # usage_forms COMMAND: the command, and each verb of its usage lines

@@ -27,7 +27,8 @@
 	X(PREFETCH, "prefetching of small files")                                                  \
 	X(PUSHES, "blocks that travel ahead")                                                      \
 	X(QUERIES, "changes between snapshots, digests")                                           \
-	X(FULL_PAGES, "segments that hold a full page of a moving shard")
+	X(FULL_PAGES, "segments that hold a full page of a moving shard")                         \
+	X(FORKED_MAP, "a shard that moves in only one history of a fork")
 
 enum sim_generation {
 	SIM_GEN_NONE,

@@ -6,9 +6,11 @@
 #include "kv/kv.h"
 #include "kv/node/node_internal.h"
 #include "tests/sim/faults/sim_rescue.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/workloads/sim_filler.h"
+#include "tests/sim/workloads/sim_shards.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_internal.h"
 
@@ -26,6 +28,8 @@ static struct {
 	uint64_t common[SIM_GROUPS_MAX]; /* the other side has nothing above this slot */
 	uint64_t kept[SIM_NODES_MAX + 1][SIM_GROUPS_MAX]; /* the slot of a forked copy; or 0 */
 	uint64_t proved[SIM_NODES_MAX + 1][SIM_GROUPS_MAX]; /* no restart takes that copy below it */
+	bool witnesses_reshaped; /* their roster has changed while the laggards were down */
+	bool rescued;
 	struct sim_machine machine;
 	struct sim_client_env env;
 	struct sim_proc *writer;
@@ -89,29 +93,42 @@ static void stop(unsigned roles)
 	await(all_have_settled, "a node does not stop");
 }
 
+static void write_key(struct kv_client *kv, uint32_t place)
+{
+	uint8_t key[TXN_KEY_HEAD] = {[TXN_KEY_HEAD - 1] = 'Z'}, value[200] = {0};
+	struct txn_result result;
+	struct txn_mini m;
+
+	be16_put(key, (uint16_t)place);
+	be64_put(value, sim_random());
+	txn_mini_init(&m);
+	txn_result_init(&result);
+	txn_put(&m, slice_of(key, sizeof(key)), slice_of(value, sizeof(value)));
+	if (txn_exec(kv_client_executor(kv), &m, &result) != 0)
+		sim_violation("fork: a write fails");
+	txn_result_release(&result);
+	txn_mini_release(&m);
+}
+
 static void write_keys(struct sim_client_env *e)
 {
 	struct kv_client *kv = sim_filler_connect(e, "forker", 0);
 
-	for (uint64_t left = sim_below(4) ? sim_below(30) : 300; left > 0; left--) {
-		uint8_t key[TXN_KEY_HEAD] = {[TXN_KEY_HEAD - 1] = 'Z'}, value[200] = {0};
-		struct txn_result result;
-		struct txn_mini m;
-
-		be16_put(key, (uint16_t)sim_below(TXN_PLACES));
-		be64_put(value, sim_random());
-		txn_mini_init(&m);
-		txn_result_init(&result);
-		txn_put(&m, slice_of(key, sizeof(key)), slice_of(value, sizeof(value)));
-		if (txn_exec(kv_client_executor(kv), &m, &result) != 0)
-			sim_violation("fork: a write fails");
-		txn_result_release(&result);
-		txn_mini_release(&m);
-	}
+	for (uint64_t left = sim_below(4) ? sim_below(30) : 300; left > 0; left--)
+		write_key(kv, (uint32_t)sim_below(TXN_PLACES));
 	kv_client_close(kv);
 }
 
-static bool has_written(void)
+static void write_to_all_shards(struct sim_client_env *e)
+{
+	struct kv_client *kv = sim_filler_connect(e, "forker", 0);
+
+	for (uint32_t i = 0; i < sim_roster_newest()->shard_count; i++)
+		write_key(kv, sim_roster_newest()->shards[i].from);
+	kv_client_close(kv);
+}
+
+static bool is_done(void)
 {
 	for (uint32_t group = 0; group <= sim_groups(); group++)
 		if (!sim_cluster_leader(group))
@@ -119,11 +136,30 @@ static bool has_written(void)
 	return plot.writer->dead;
 }
 
+static void run_client(void (*fn)(struct sim_client_env *e))
+{
+	plot.env.fn = fn;
+	plot.writer = sim_proc_start("forker", &plot.machine, sim_client_main, &plot.env);
+	await(is_done, "the majority does not serve");
+}
+
 static void write_some(void)
 {
-	plot.env.fn = write_keys;
-	plot.writer = sim_proc_start("forker", &plot.machine, sim_client_main, &plot.env);
-	await(has_written, "the majority does not serve");
+	run_client(write_keys);
+}
+
+/* The fork may come at any step of the move, or after it. */
+static void move_a_shard(struct sim_client_env *e)
+{
+	const struct kv_roster *r = sim_roster();
+	uint32_t i = (uint32_t)sim_below(r->shard_count);
+	struct kv_steer q = {.op = KV_STEER_MOVE,
+			     .from = r->shards[i].from,
+			     .to = kv_roster_shard_end(r, i),
+			     .group = 1 + r->shards[i].group % sim_groups()};
+
+	if (sim_steer(e, &q) == 0)
+		(void)fiber_sleep(sim_below(sim_chance(500000) ? 20 * NS_PER_MS : 500 * NS_PER_MS));
 }
 
 /* ---- the fork ---- */
@@ -145,7 +181,7 @@ static bool cast(void)
 }
 
 /* Mostly as if they had crashed before they saved `peers`: then no greeting fences the old node. */
-static void stop_witnesses(const struct sim_node *old)
+static void stop_witnesses(const struct sim_node *old, uint64_t common_version)
 {
 	bool forget = sim_chance(750000), crashes = sim_chance(500000);
 
@@ -153,6 +189,7 @@ static void stop_witnesses(const struct sim_node *old)
 	FOR_EACH(n, WITNESS) {
 		struct node_peer *p = kv__peer(n->kv, sim_node_identity(old).id);
 
+		plot.witnesses_reshaped |= n->kv->roster.version > common_version;
 		for (uint32_t group = 0; group <= sim_groups(); group++) {
 			const struct paxos_status s = status_of(n, group);
 			uint64_t proved = crashes ? s.recorded : s.applied;
@@ -171,6 +208,7 @@ static void stop_witnesses(const struct sim_node *old)
 
 static void split(struct sim_node *old)
 {
+	uint64_t version = old->kv->roster.version;
 	struct sim_disk *copy;
 
 	FOR_EACH(n, OLD | LAGGARD)
@@ -181,8 +219,10 @@ static void split(struct sim_node *old)
 	copy = sim_disk_copy(old->machine.disk);
 	start(OLD);
 	write_some();
+	if (sim_draws(SIM_GEN_FORKED_MAP) && sim_shards_enabled() && sim_chance(500000))
+		run_client(move_a_shard);
 	crash(OLD);
-	stop_witnesses(old);
+	stop_witnesses(old, version);
 	sim_trace("node %u returns from an old copy, and its witnesses are down", old->id);
 	sim_fork_begun = sim_rescue_forked = sim_lease_unchecked = old->damaged = true;
 	sim_disk_restore(old->machine.disk, copy);
@@ -321,6 +361,42 @@ static bool return_damaged(const struct sim_node *old)
 	return !has_changed_sides(old, proved);
 }
 
+static void rescue_if_needed(struct sim_client_env *e)
+{
+	struct kv_rescue_config cfg = {.transport = e->transport,
+				       .env = loop_env(e->loop),
+				       .endpoints = sim_cluster.endpoints,
+				       .timeout_ns = 2 * NS_PER_S};
+	struct kv_rescue *r;
+	struct msg m = {""};
+	int err;
+
+	FOR_EACH(n, WITNESS)
+		cfg.dead.has[sim_node_identity(n).id] = true;
+	err = kv_rescue_survey(&cfg, &r, &m);
+	plot.rescued = !err && r->needed;
+	if (plot.rescued && (err = kv_rescue_gather(r, &m)) == 0)
+		err = kv_rescue_finish(r, &m);
+	if (err)
+		sim_violation("fork: the rescue fails: %s", m.text);
+	sim_trace("rescue: %s", plot.rescued ? "done" : "not needed");
+	kv_rescue_free(r);
+}
+
+/* The witnesses have spread their newer roster. If it does not fit the history that went on,
+ * `paxfs groups discard` refuses, and advises a rescue. False: it fits, and the witnesses are back. */
+static bool give_up_witnesses(void)
+{
+	stop(WITNESS);
+	run_client(rescue_if_needed);
+	run_client(write_to_all_shards);
+	if (plot.rescued)
+		return true;
+	start(WITNESS);
+	await(all_are_kept, "a restart forgets it");
+	return false;
+}
+
 void sim_fork_run(void)
 {
 	struct sim_node *old = cast() ? next_of(NULL, OLD) : NULL;
@@ -340,6 +416,8 @@ void sim_fork_run(void)
 	start(WITNESS);
 	await(all_are_kept, "a restart forgets it");
 	if (old->kv->fenced) /* neither side has a majority */
+		return;
+	if (plot.witnesses_reshaped && give_up_witnesses())
 		return;
 	write_some();
 	await(all_are_kept, "a kept copy takes part again");

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Tests mounts on Debian's kernels, with one guest for each (README.md). Ends in `N passed, N failed`.
 #
-#   run.sh           all.list
+#   run.sh           all.list, then the other system tests of `make test` that use a mount
 #   run.sh --quick   quick.list
 #   run.sh LINE...   these lines, such as 'pages:cache=close start mixes'
 #
@@ -13,13 +13,22 @@ cd "$here/../.."
 . tests/parts.sh
 export BUILD=${BUILD:-build}
 
+# A file that needs only namespaces uses no mount.
+all_lines() {
+	awk '!/^[a-z]/ { next }
+		FILENAME ~ /all.list$/ { skipped[$1]; print }
+		FILENAME ~ /needs.list$/ && $1 == "namespaces:" { for (i = 2; i <= NF; i++) skipped[$i] }
+		FILENAME ~ /quick.list$/ && !($1 in skipped) { print $1, "quick" }' \
+		"$here/all.list" tests/system/needs.list tests/system/quick.list
+}
+
 lines=("$@")
 case $* in
 '')
-	mapfile -t lines < <(grep '^[a-z-]' "$here/all.list")
+	mapfile -t lines < <(all_lines)
 	export GUEST_SHIFT=${GUEST_SHIFT:-2} GUEST_LIMIT_S=${GUEST_LIMIT_S:-86400}
 	;;
---quick) mapfile -t lines < <(grep '^[a-z-]' "$here/quick.list") ;;
+--quick) mapfile -t lines < <(grep '^[a-z]' "$here/quick.list") ;;
 esac
 parts_begin "$BUILD/kernel-results.txt"
 echo "The guests write their logs to $logs."

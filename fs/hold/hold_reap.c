@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/bytes.h"
+#include "base/u64.h"
 #include "fs/handover/handover_internal.h"
 
 /* ---- who holds ---- */
@@ -211,7 +212,7 @@ static int finish_once(struct fs *fs, struct fs_task *t, bool *suspect)
 	struct fs_holds *h = fs->holds;
 	struct hold_mounts m = {0};
 	struct hold_mount slow;
-	uint64_t min;
+	uint64_t min, known = h->cursor; /* a mount that joins after this look may hold later batches */
 	int err = hold__mounts_read(fs, &m);
 
 	for (uint32_t i = 0; i < m.count; i++) /* a dead mount's record stays during the sweep */
@@ -220,7 +221,7 @@ static int finish_once(struct fs *fs, struct fs_task *t, bool *suspect)
 		err = hold__mounts_alive(fs, &m);
 	if (err)
 		goto out;
-	min = passed(&m, TAILQ_FIRST(&h->batches)->number, &slow);
+	min = u64_min(known, passed(&m, TAILQ_FIRST(&h->batches)->number, &slow));
 	while (!err && any_ready(h, min))
 		err = finish_passed(fs, min);
 	if (err || t->stop || TAILQ_EMPTY(&h->batches))

@@ -648,7 +648,53 @@ FSC_CASE(a_session_ends_before_it_holds)
 	expect_records(m, 0, 0, 0);
 }
 
+/* ---- a look at the other mounts says nothing about later batches ---- */
+
+static bool is_stalled;
+
+static void stall_end_of_batch(struct fsx *x, const struct txn_mini *t)
+{
+	struct fs_key_parts p;
+
+	if (t->mut_count != 1 || t->muts[0].kind != TXN_DELETE || !fs__key_parse(t->muts[0].key, &p) ||
+	    p.kind != FS_KIND_QUEUE)
+		return;
+	x->before = NULL;
+	is_stalled = true;
+	while (is_stalled)
+		CHECK_OK(fiber_sleep(NS_PER_MS));
+}
+
+FSC_CASE(a_mount_joins_while_a_lone_one_ends_a_batch)
+{
+	struct fsx_mount *dead = fsx_mount(m->x), *late;
+	fs_ino g = fsc_file(m, ROOT, "g", "text");
+	struct fs_file *file;
+
+	(void)fsc_file(m, ROOT, "f", "text");
+	fsx_kill(dead);
+	fsx_end_session(dead);
+	m->x->before = stall_end_of_batch;
+	CHECK_OK(fsc_unlink(m, ROOT, "f"));
+	for (unsigned i = 0; i < 60000 && !is_stalled; i++)
+		CHECK_OK(fiber_sleep(NS_PER_MS));
+	CHECK_TRUE(is_stalled);
+
+	late = fsx_mount(m->x);
+	file = fsc_open(late, g, FS_O_READ);
+	CHECK_OK(hold__turn_take(late->fs)); /* so it cannot store its hold */
+	CHECK_OK(fsc_unlink(m, ROOT, "g"));
+	CHECK_OK(fiber_sleep(NS_PER_S));
+	is_stalled = false;
+	CHECK_OK(fiber_sleep(NS_PER_S));
+	hold__turn_give(late->fs);
+	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_REAP), 1);
+	expect_text(file, "text");
+	fs_file_close(file);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(a_mount_joins_while_a_lone_one_ends_a_batch),
 	CHECK_TEST(a_file_is_read_after_another_mount_has_removed_it),
 	CHECK_TEST(a_name_that_goes_before_the_open),
 	CHECK_TEST(who_was_asked_comes_too_late),

@@ -139,6 +139,24 @@ static bool is_any_away(void)
 	return false;
 }
 
+static bool needs_copy(const struct sim_node *n, uint32_t group)
+{
+	return sim_now() > goals[n->id][group].set_ns + STUCK_NS || (n->damaged && !sim_node_well(n));
+}
+
+/* Do so many members lack the space to catch up that the others are no majority? */
+static bool most_are_stuck(const struct kv_members *m, uint32_t group, uint64_t bytes)
+{
+	uint32_t stuck = 0;
+
+	for (uint32_t i = 0; i < m->count; i++) {
+		const struct sim_node *n = sim_node_of(m->ids[i]);
+
+		stuck += n && needs_copy(n, group) && !fits(n, bytes, FETCH_SEGMENTS);
+	}
+	return 2 * stuck >= m->count;
+}
+
 /* Why only a larger disk lets @n take part in the group; or NULL. The filler's deletes do not help
  * if snapshots keep the data, or if the group lacks a majority without @n. */
 static const char *why_stuck(const struct sim_node *n, const struct kv_roster *r, uint32_t group)
@@ -146,19 +164,18 @@ static const char *why_stuck(const struct sim_node *n, const struct kv_roster *r
 	const struct kv_members *m = &r->groups[group].members;
 	const struct sim_disk *best = foremost(m, group);
 	bool is_member = kv_members_have(m, sim_node_identity(n).id);
-	bool lags = sim_now() > goals[n->id][group].set_ns + STUCK_NS ||
-		    (n->damaged && !sim_node_well(n));
+	uint64_t bytes = best ? sim_disk_group_bytes(best, group) : 0;
 
 	if (!best)
 		return NULL;
-	if (is_member && lags && (pinned || is_any_away() || has_lost_member(m)) &&
-	    !fits(n, sim_disk_group_bytes(best, group), FETCH_SEGMENTS))
+	if (is_member && needs_copy(n, group) && !fits(n, bytes, FETCH_SEGMENTS) &&
+	    (pinned || is_any_away() || has_lost_member(m) || most_are_stuck(m, group, bytes)))
 		return "a second copy";
 	if (!pinned || sim_now() <= healed_ns + LAGS_NS)
 		return NULL;
 	if (is_member) /* a swollen shard may be moving to a group on the same disk */
 		return fits(n, sim_cluster.cfg.segment_bytes, 0) ? NULL : "writes";
-	if (needs_member(r, m) && !fits(n, sim_disk_group_bytes(best, group) * 3 / 2, 0))
+	if (needs_member(r, m) && !fits(n, bytes * 3 / 2, 0))
 		return "a new copy"; /* the manual asks for 1.5 times its size */
 	return NULL;
 }

@@ -5,6 +5,14 @@
 /* The part of a hole that is looked for at once; the rest is another piece. */
 #define HOLE_MAX (16 * STRIPE_SIZE)
 
+struct next_piece { /* read while the one before it is written */
+	struct fiber_group reader;
+	uint64_t offset;
+	size_t len; /* 0: there is none */
+	struct fs_inode rec; /* of the source, when it had this data */
+	struct buf data;
+};
+
 struct copy {
 	struct fs_file *from, *to;
 	uint64_t epoch; /* in which the call began */
@@ -12,6 +20,7 @@ struct copy {
 	const struct fs_writer *writer;
 	struct fs_inode rec; /* of the source */
 	struct buf data;
+	struct next_piece next;
 };
 
 /* One that ends with the source's stripe, and the target's blocks where it can. */
@@ -69,20 +78,63 @@ static int copy_hole(struct copy *c, uint64_t n)
 	return fs__file_leave(to, err);
 }
 
+static void read_next(void *arg)
+{
+	struct copy *c = arg;
+	struct next_piece *p = &c->next;
+
+	buf_reset(&p->data);
+	if (fs__read_stripe(c->from->fs, c->from->node->ino, &p->rec, p->offset, p->len, &p->data) != 0)
+		p->len = 0;
+}
+
+/* Within one file, each write would make the next piece stale. In a sparse one, it may be a hole. */
+static void read_ahead(struct copy *c)
+{
+	struct copy then = *c;
+
+	advance(&then, c->data.len);
+	c->next.offset = then.offset;
+	c->next.len = c->from->node == c->to->node || c->rec.holes ? 0 : piece_len(&then);
+	c->next.rec = c->rec;
+	if (c->next.len > 0 &&
+	    fiber_group_start(&c->next.reader, c->from->fs->b.fibers, read_next, c) != 0)
+		c->next.len = 0;
+}
+
+/* c->rec is newer than the last write. So a piece that fits it is as good as one that is read now. */
+static int read_piece(struct copy *c, size_t len)
+{
+	struct next_piece *p = &c->next;
+	bool fits = p->len == len && p->offset == c->offset && p->rec.data_id == c->rec.data_id &&
+		    p->rec.data_version == c->rec.data_version && c->epoch == c->from->fs->epoch;
+
+	p->len = 0;
+	if (fits) {
+		buf_move(&c->data, &p->data);
+		return 0;
+	}
+	buf_reset(&c->data);
+	return fs__read_stripe(c->from->fs, c->from->node->ino, &c->rec, c->offset, len, &c->data);
+}
+
 static int copy_data(struct copy *c, bool *end)
 {
 	size_t n = piece_len(c);
 	struct fs_write_how how = {.sparse = true, .writer = c->writer};
 	uint64_t at;
-	int err;
+	int err = read_piece(c, n);
 
-	buf_reset(&c->data);
-	err = fs__read_stripe(c->from->fs, c->from->node->ino, &c->rec, c->offset, n, &c->data);
 	*end = !err && c->data.len < n;
 	if (!err)
 		err = fs_file_lost_lock(c->from); /* it was read without the lock, perhaps */
+	if (!err && !*end)
+		read_ahead(c);
 	if (!err && c->data.len > 0)
 		err = fs__write_since(c->to, c->epoch, c->to_offset, buf_slice(&c->data), &how, &at);
+	if (err)
+		fiber_group_interrupt(&c->next.reader);
+	fiber_group_join_forwarding(&c->next.reader);
 	if (!err)
 		advance(c, c->data.len);
 	return err;
@@ -164,6 +216,7 @@ int fs_copy_range(struct fs_file *from, uint64_t offset, struct fs_file *to, uin
 	if (!err)
 		err = copy_all(&c);
 	buf_release(&c.data);
+	buf_release(&c.next.data);
 	if (!err || c.done > 0)
 		err = err == ERR_LOCK_LOST ? err : fs_file_lost_lock(from);
 	if (c.done > 0)

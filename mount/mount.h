@@ -15,6 +15,7 @@ struct mount_options {
 	bool file_fence;  /* a lost lock fences only its file, and no process */
 	bool cache_close; /* changes of open files gather in the mount */
 	bool cache_fsync; /* changes return from memory, and the kernel keeps attributes */
+	bool kernel_leases; /* the kernel keeps attributes with cache=strict, too */
 	bool sync, dirsync;
 	bool has_session_timeout;
 	bool debug;	       /* libfuse's own trace */
@@ -56,6 +57,8 @@ int mount_options_parse(struct mount_options *o, const char *list, struct msg *m
  * commas, and "" for one quote. */
 char *mount_options_next(const char **list);
 bool mount_options_claims(const struct mount_options *o); /* will the mount claim places? */
+/* May the kernel keep attributes, and the names of directories? */
+bool mount_options_kernel_leases(const struct mount_options *o);
 void mount_options_release(struct mount_options *o);
 
 struct anchor_link;

@@ -54,6 +54,11 @@ bool mount_options_claims(const struct mount_options *o)
 	return o->cache_fsync && !o->read_only && !o->sync && !o->dirsync && !o->no_lease;
 }
 
+bool mount_options_kernel_leases(const struct mount_options *o)
+{
+	return o->cache_fsync || o->kernel_leases;
+}
+
 static bool is_one_of(const char *name, const char *const *names, size_t count)
 {
 	for (size_t i = 0; i < count; i++)
@@ -95,6 +100,7 @@ static const struct flag flags[] = {
 	FLAG("filefence", file_fence, true),
 	FLAG("noprune", no_prune, true),
 	FLAG("nodirectmmap", no_direct_mmap, true),
+	FLAG("kernel_leases", kernel_leases, true),
 	FLAG("lease", no_lease, false),
 	FLAG("nolease", no_lease, true),
 	FLAG("nospread", no_spread, true),
@@ -334,6 +340,9 @@ int mount_options_parse(struct mount_options *o, const char *list, struct msg *m
 	o->lock_deferral_ns = o->has_session_timeout || o->deferral_ns ? 0 : DEFERRAL_NS;
 	if (!err && o->cache_fsync && o->no_lease)
 		return msg_set(m, ERR_USAGE, "option cache=fsync needs leases: leave out nolease");
+	if (!err && o->kernel_leases && (o->no_lease || o->cache_close || o->exported))
+		return msg_set(m, ERR_USAGE, "options kernel_leases and %s exclude each other",
+			       o->no_lease ? "nolease" : o->exported ? "export" : "cache=close");
 	if (!err && o->no_spread && o->spread_all)
 		return msg_set(m, ERR_USAGE, "options nospread and spreadall exclude each other");
 	if (!err && o->exported && o->idmap)

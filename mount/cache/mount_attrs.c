@@ -211,7 +211,7 @@ void mount__attrs_before_change(struct mount *mt, fs_ino ino)
 {
 	const struct mount_timed *t = find_unended(mt, ino);
 
-	if (mt->cfg->options->cache_fsync)
+	if (mount_options_kernel_leases(mt->cfg->options))
 		stop_renewals(mt, ino);
 	if (t)
 		outwait(mt, t);
@@ -305,7 +305,8 @@ static uint64_t exact_timeout_ns(struct mount *mt, const struct fs_attr *a)
 {
 	struct mount_timed *t;
 
-	if (!mt->cfg->options->cache_fsync || mt->stopping || mount__view() || !repeats(mt, a))
+	if (!mount_options_kernel_leases(mt->cfg->options) || mt->stopping || mount__view() ||
+	    !repeats(mt, a))
 		return 0;
 	t = find(mt, a->ino);
 	if (!pays(mt, a, t != NULL) || !fs_attr_is_stable(mt->fs, a))

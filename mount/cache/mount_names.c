@@ -101,7 +101,7 @@ static bool keeps_names(const struct mount *mt)
 {
 	const struct mount_options *o = mt->cfg->options;
 
-	return o->cache_fsync && o->default_permissions && !o->attr_timeout_ns &&
+	return mount_options_kernel_leases(o) && o->default_permissions && !o->attr_timeout_ns &&
 	       !o->entry_timeout_ns && mt->own_proc && !mount__view();
 }
 

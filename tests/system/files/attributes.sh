@@ -4,6 +4,7 @@
 . "$(dirname "$0")/../lib/lib.sh"
 MNT3=$T/mnt3
 CLEANUP=leave
+KEEPS=${KEEPS:-cache=fsync} # leased_attributes.sh has another option
 
 leave() {
 	unmount_quietly "$MNT3"
@@ -43,7 +44,7 @@ saves_requests() { [ "$(answers_for_100_stats "$MNT2")" -le $(($(answers_for_100
 
 test_start() {
 	store_up 3 2
-	MOUNT_OPTIONS=cache=fsync second_mount
+	MOUNT_OPTIONS=$KEEPS second_mount
 	MOUNT_OPTIONS=cache=fsync MNT2=$MNT3 second_mount
 }
 test_a_walk_needs_no_getattr() { # a default mount gets four for this path

@@ -4,6 +4,7 @@
 . "$(dirname "$0")/../lib/lib.sh"
 MNT3=$T/mnt3
 CLEANUP=leave
+KEEPS=${KEEPS:-cache=fsync} # leased_names.sh has another option
 
 leave() {
 	[ ! -s "$T/server" ] || kill -CONT "$(<"$T/server")"
@@ -39,7 +40,7 @@ only_the_file_is_looked_up() { # without kept names, the mount answers 500 times
 test_start() {
 	mount --mkdir -t tmpfs data "$T/data" # a change must take less time than a name is kept
 	store_up 3 2
-	MOUNT_OPTIONS=cache=fsync second_mount
+	MOUNT_OPTIONS=$KEEPS second_mount
 	server_of "$(pgrep -of " $MNT2 ")" >"$T/server"
 	mkdir -p "$MNT/d/submount" "$MNT/a/b/c/d"
 	touch "$MNT/a/b/c/d/file"
@@ -47,8 +48,8 @@ test_start() {
 test_a_walk_asks_only_for_the_file() { until_true 60 only_the_file_is_looked_up; }
 test_other_mounts_keep_no_names() {
 	local options
-	for options in rw cache=close cache=fsync,attr_timeout=1; do
-		mount3 $options
+	for options in rw cache=close "$KEEPS,attr_timeout=1"; do
+		mount3 "$options"
 		stats "$MNT3"
 		[ "$(mount_figure "$MNT3" kept_names)" -eq 0 ]
 		umount "$MNT3"

@@ -244,7 +244,26 @@ static void a_snapshot_overrules_other_options(void)
 	CHECK_ERR(mount_options_parse(&o, "snapshot=", &m), ERR_USAGE);
 }
 
+static void kernel_leases_need_exact_leases(void)
+{
+	static const char *const excluded[] = {"nolease", "cache=close", "export"};
+	struct msg m;
+
+	CHECK_FALSE(mount_options_kernel_leases(&o));
+	CHECK_OK(mount_options_parse(&o, "cache=fsync", &m));
+	CHECK_TRUE(mount_options_kernel_leases(&o));
+	for (size_t i = 0; i < sizeof(excluded) / sizeof(*excluded); i++) {
+		teardown();
+		setup();
+		CHECK_OK(mount_options_parse(&o, "kernel_leases", &m));
+		CHECK_TRUE(mount_options_kernel_leases(&o));
+		CHECK_ERR(mount_options_parse(&o, excluded[i], &m), ERR_USAGE);
+		CHECK_CONTAINS(m.text, excluded[i]);
+	}
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST_WITH(setup, teardown, kernel_leases_need_exact_leases),
 	CHECK_TEST_WITH(setup, teardown, defaults_of_root_and_of_others),
 	CHECK_TEST_WITH(setup, teardown, takes_what_it_knows),
 	CHECK_TEST_WITH(setup, teardown, quotes_protect_commas),

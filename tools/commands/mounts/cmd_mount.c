@@ -286,9 +286,9 @@ int cmd_mount(int argc, char **argv)
 	const struct cli_option options[] = {
 		{"-o, --options LIST",
 		 "mount options: ro, noatime, allow_other, timeout=TIME,\n"
-		 "cache=fsync, cache=close, nolease, snapshot=NAME,\n"
-		 "subdir=PATH, export, nospread, metrics=HOST:PORT and\n"
-		 "others; see mount.paxfs(8)",
+		 "cache=fsync, cache=close, kernel_leases, nolease,\n"
+		 "snapshot=NAME, subdir=PATH, export, nospread,\n"
+		 "metrics=HOST:PORT and others; see mount.paxfs(8)",
 		 .take = take_options, .to = &a, .offers = "@mount"},
 		{"--token-file F",
 		 "first redeem the token in file F (-: standard input). It\n"

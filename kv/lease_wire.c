@@ -171,6 +171,20 @@ void kv_wish_encode(struct buf *out, const struct kv_wish *w)
 	enc_bytes(out, w->key);
 	enc_bytes(out, w->to);
 	enc_u64(out, w->limit);
+	if (!w->inodes)
+		return;
+	enc_bytes(out, (struct slice){0});
+	enc_u64(out, w->inodes);
+}
+
+static uint32_t decode_inodes(struct dec *d)
+{
+	struct dec ahead = *d;
+
+	if (dec_rest(d).len == 0 || dec_bytes(&ahead, KEY_SIZE_MAX).len > 0 || ahead.err)
+		return 0;
+	*d = ahead;
+	return (uint32_t)dec_u64_max(d, KV_WISH_KEYS_MAX);
 }
 
 bool kv_wish_next(struct dec *d, struct kv_wish *out)
@@ -182,6 +196,7 @@ bool kv_wish_next(struct dec *d, struct kv_wish *out)
 	w.key = dec_bytes(d, KEY_SIZE_MAX);
 	w.to = dec_bytes(d, KEY_SIZE_MAX);
 	w.limit = (uint32_t)dec_u64_max(d, KV_WISH_KEYS_MAX);
+	w.inodes = decode_inodes(d);
 	if (w.to.len ? w.limit == 0 || !kv_lease_range(w.key, w.to, &w.object)
 		     : !kv_lease_key(w.key, &w.object))
 		dec_fail(d);

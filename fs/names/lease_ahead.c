@@ -6,7 +6,7 @@
 #define STEPS_MIN  4u /* by chance, one lookup in 120 ends so many steps in order */
 #define NAMES_MAX  1024u
 #define INODES_MAX 128u
-#define LISTED_MAX 16384u	   /* a client leases no more names of one directory */
+#define LISTED_MAX 16384u	   /* 256 KiB */
 #define LISTED_NS  (10 * NS_PER_S) /* an unused listing is forgotten after this time */
 
 struct listed {

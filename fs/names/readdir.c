@@ -172,6 +172,14 @@ static void add_scan(struct listing *l, struct fs_op *op, const struct fs_key *f
 		txn_scan(&op->m, fs__key_slice(from), fs__key_slice(to), l->page);
 }
 
+/* Then small pages cost no request, and waste less when the caller's buffer is full. */
+static bool is_in_memory(const struct listing *l, const struct fs_key *at)
+{
+	const struct fs_backend *b = &l->fs->b;
+
+	return !l->with_attr && b->is_leased && b->is_leased(b->ctx, fs__key_slice(at));
+}
+
 static int give_entries(struct listing *l)
 {
 	struct fs_key at, to, end;
@@ -194,7 +202,8 @@ static int give_entries(struct listing *l)
 		}
 		if (!err)
 			err = turn_page(l, &op.r.reads[0], &hash, &at, &end);
-		l->page = l->page * 2 < PAGE_MAX ? l->page * 2 : PAGE_MAX;
+		if (!is_in_memory(l, &at))
+			l->page = l->page * 2 < PAGE_MAX ? l->page * 2 : PAGE_MAX;
 	}
 	fs__op_end(&op);
 	return err;

@@ -84,6 +84,7 @@ struct kv_client {
 	struct kv_lease *leases; /* by group: client_lease.c */
 	struct known known;
 	LIST_HEAD(, kv_leased_read) range_wishes;
+	uint64_t examines_until_ns; /* a program examines the files that it lists */
 
 	struct kv_claims *claims; /* client_claim.c; NULL before the first */
 	kv_wanted_fn *wanted_fn;

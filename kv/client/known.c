@@ -6,9 +6,15 @@
 #include <bsd/sys/tree.h>
 #include <uthash.h>
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+
+#define CREDIT_MAX   65536u
+#define CREDIT_A_HIT 2u	 /* so the batches of a walk grow, and others cost little */
+#define NEEDLESS_MAX 16u /* names in a row whose inodes need no wish */
+#define STEPS_MIN    4u	 /* else a lookup of a hot file would lease its hot neighbours again */
 
 enum state { UNKNOWN, ABSENT, PRESENT };
 
@@ -18,6 +24,7 @@ struct mark {
 	uint16_t tail_len, value_len;
 	uint8_t state;
 	bool closed;
+	bool wished; /* known_lacking_inodes has given this name */
 	uint8_t bytes[]; /* the key's tail, which follows the object; then the value */
 };
 
@@ -27,6 +34,10 @@ struct known_object {
 	RB_HEAD(mark_tree, mark) marks;
 	uint64_t number;
 	uint32_t group, mark_count;
+	uint32_t walked;    /* names that known_note_walk has counted */
+	uint32_t credit;    /* for known_lacking_inodes */
+	uint32_t steps;	    /* as in struct known_gap */
+	uint64_t last_hash; /* of the last name that was looked up */
 };
 
 _Static_assert(KV_LEASE_VALUE_MAX <= UINT16_MAX, "a mark counts its bytes in 16 bits");
@@ -42,9 +53,17 @@ static struct slice tail_of(const struct mark *m)
 	return slice_of(m->bytes, m->tail_len);
 }
 
+/* Names nearly always differ in their hashes, and a listing spends much of its time here. */
+static inline int tail_cmp(struct slice a, struct slice b)
+{
+	if (a.len < sizeof(uint64_t) || b.len < sizeof(uint64_t) || be64_get(a.p) == be64_get(b.p))
+		return slice_cmp(a, b);
+	return be64_get(a.p) < be64_get(b.p) ? -1 : 1;
+}
+
 static int mark_cmp(const struct mark *a, const struct mark *b)
 {
-	return slice_cmp(tail_of(a), tail_of(b));
+	return tail_cmp(tail_of(a), tail_of(b));
 }
 
 RB_GENERATE_INTERNAL(mark_tree, mark, node, mark_cmp, static __attribute__((unused)))
@@ -56,7 +75,7 @@ static struct mark *at_or_before(const struct known_object *o, struct slice tail
 	struct mark *m = RB_ROOT(&o->marks), *found = NULL;
 
 	while (m) {
-		bool before = slice_cmp(tail_of(m), tail) <= 0;
+		bool before = tail_cmp(tail_of(m), tail) <= 0;
 
 		if (before)
 			found = m;
@@ -210,6 +229,12 @@ static void forget_group(struct known *k, uint32_t group)
 		object_free(k, o);
 }
 
+static void earn(struct known_object *o, uint32_t credit)
+{
+	if (o->credit < CREDIT_MAX)
+		o->credit += credit;
+}
+
 static void learn_keys(struct known *k, struct known_object *o, const struct kv_fact *f)
 {
 	struct slice tail = tail_of_key(f->key);
@@ -221,6 +246,7 @@ static void learn_keys(struct known *k, struct known_object *o, const struct kv_
 		mark_set(k, o, tail, PRESENT, f->value)->version = f->version;
 	else
 		mark_tidy(k, o, mark_set(k, o, tail, without_value, (struct slice){0}));
+	earn(o, f->kind == KV_FACT_VALUE);
 	if (o->mark_count == 0)
 		object_free(k, o);
 }
@@ -252,15 +278,31 @@ static struct txn_value value_of(const struct mark *m)
 				  .value = slice_of(m->bytes + m->tail_len, m->value_len)};
 }
 
+/* A name's key begins with its hash. One call may look a name up several times. */
+static void note_lookup(struct known_object *o, struct slice tail)
+{
+	uint64_t hash;
+
+	if (tail.p[0] != FS_KIND_DENTRY || tail.len <= sizeof(hash))
+		return;
+	hash = be64_get(tail.p + 1);
+	if (hash == o->last_hash)
+		return;
+	o->steps = hash > o->last_hash ? o->steps + 1 : 0;
+	o->last_hash = hash;
+	earn(o, CREDIT_A_HIT);
+}
+
 bool known_get(struct known *k, uint32_t group, struct slice key, struct txn_value *out)
 {
-	const struct known_object *o;
+	struct known_object *o;
 	const struct mark *m;
 	enum state state;
 	uint64_t number;
 
 	if (!kv_lease_key(key, &number) || (o = object_use(k, group, number)) == NULL)
 		return false;
+	note_lookup(o, tail_of_key(key));
 	m = at_or_before(o, tail_of_key(key));
 	if (!m)
 		return false;
@@ -287,7 +329,7 @@ bool known_scan(struct known *k, uint32_t group, struct slice from, struct slice
 		m = RB_NEXT(mark_tree, NULL, m);
 	}
 	memcpy(key, from.p, KV_OBJECT_SIZE);
-	for (; m && slice_cmp(tail_of(m), tail_of_key(to)) < 0; m = RB_NEXT(mark_tree, NULL, m)) {
+	for (; m && tail_cmp(tail_of(m), tail_of_key(to)) < 0; m = RB_NEXT(mark_tree, NULL, m)) {
 		struct txn_value v = value_of(m);
 
 		memcpy(key + KV_OBJECT_SIZE, m->bytes, m->tail_len);
@@ -315,8 +357,97 @@ bool known_gap(struct known *k, uint32_t group, struct slice key, struct known_g
 	if (in_gap)
 		tail = m && m->bytes[0] == tail.p[0] ? tail_of(m) : slice_of(tail.p, 1);
 	out->keys = o ? o->mark_count : 0;
+	out->steps = o ? o->steps : 0;
 	out->len = KV_OBJECT_SIZE + tail.len;
 	memcpy(out->from, key.p, KV_OBJECT_SIZE);
 	memcpy(out->from + KV_OBJECT_SIZE, tail.p, tail.len);
 	return in_gap;
+}
+
+/* ---- large directories ---- */
+
+/* The mark of the kind behind names only ends their range. */
+static bool is_of_names(const struct mark *m)
+{
+	return m && m->bytes[0] <= FS_KIND_DENTRY + 1;
+}
+
+/* Does the name of @m lack its inode? Then @inode gets that key. */
+static bool lacks_inode(struct known *k, const struct mark *m, uint8_t inode[KV_OBJECT_SIZE + 1])
+{
+	const struct known_object *o;
+	const struct mark *record;
+	uint64_t number;
+
+	if (m->state != PRESENT || m->value_len < sizeof(number))
+		return false;
+	number = le64_get(value_of(m).value.p);
+	be16_put(inode, (uint16_t)(number >> 48));
+	be64_put(inode + 2, number);
+	inode[KV_OBJECT_SIZE] = FS_KIND_INODE;
+	o = object_find(k, number);
+	record = o ? at_or_before(o, slice_of(inode + KV_OBJECT_SIZE, 1)) : NULL;
+	return !is_at(record, slice_of(inode + KV_OBJECT_SIZE, 1));
+}
+
+void known_lacking_inodes(struct known *k, uint32_t group, struct slice name,
+			  bool (*fn)(void *ctx, struct slice inode), void *ctx)
+{
+	uint8_t inode[KV_OBJECT_SIZE + 1];
+	struct known_object *o;
+	struct mark *first;
+	uint64_t number = 0;
+
+	CHECK(kv_lease_key(name, &number));
+	o = object_use(k, group, number);
+	first = o ? at_or_before(o, tail_of_key(name)) : NULL;
+	if (!is_at(first, tail_of_key(name)) || !lacks_inode(k, first, inode))
+		return;
+	for (int backwards = 0; backwards <= 1; backwards++) {
+		struct mark *m = first;
+
+		for (uint32_t needless = 0; needless < NEEDLESS_MAX && o->credit > 0; needless++) {
+			m = backwards ? RB_PREV(mark_tree, NULL, m) : RB_NEXT(mark_tree, NULL, m);
+			if (!is_of_names(m))
+				break;
+			if ((m->wished && o->steps < STEPS_MIN) || !lacks_inode(k, m, inode))
+				continue;
+			if (!fn(ctx, slice_of(inode, sizeof(inode))))
+				return;
+			m->wished = true;
+			o->credit--;
+			needless = 0;
+		}
+	}
+}
+
+bool known_note_walk(struct known *k, uint32_t group, struct slice name, uint32_t names, uint32_t step)
+{
+	struct known_object *o;
+	uint64_t number = 0;
+
+	CHECK(kv_lease_key(name, &number));
+	o = object_use(k, group, number);
+	if (!o || (o->walked += names) < step)
+		return false;
+	o->walked = 0;
+	return true;
+}
+
+/* Keys before the first mark are unknown, so freeing the first mark only forgets. */
+void known_slide(struct known *k, uint32_t group, struct slice name, uint32_t keys)
+{
+	struct known_object *o;
+	uint64_t number = 0;
+	struct mark *m;
+
+	CHECK(kv_lease_key(name, &number));
+	o = object_use(k, group, number);
+	while (o && o->mark_count > keys && is_of_names(m = RB_MIN(mark_tree, &o->marks))) {
+		if (slice_cmp(tail_of(m), tail_of_key(name)) >= 0)
+			keys = 0;
+		mark_free(k, o, m);
+	}
+	if (o && o->mark_count == 0)
+		object_free(k, o);
 }

@@ -3,7 +3,6 @@
 
 #define NEWS_LONG     (512u * 1024u)   /* bytes that gather before they leave in any case */
 #define RENEW_STEP_NS (20 * NS_PER_MS) /* a smaller gain is not worth a frame */
-#define DROP_PAUSE_NS (10 * NS_PER_MS) /* between the slices of a closed holder's grants */
 
 _Static_assert(KV_LEASE_MARGIN_NS + RENEW_STEP_NS < KV_LEASE_NS,
 	       "a lease is renewed before it ends");
@@ -193,7 +192,7 @@ static void holder_wind_up(struct kv_lessor *l, struct holder *h, uint64_t now_n
 	if (lessor__drop_some(l, h))
 		holder_free(l, h);
 	else
-		lessor__arm(l, now_ns + DROP_PAUSE_NS);
+		lessor__arm(l, now_ns + LESSOR_DROP_PAUSE_NS);
 }
 
 /* The client may not know that the connection is gone: its lease runs to its end. */

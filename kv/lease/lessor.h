@@ -39,10 +39,15 @@ struct kv_lessor_totals { /* outlive reigns */
 	struct metric_histogram wait_times;
 };
 
+struct kv_grant_pool { /* of all lessors of a node */
+	uint64_t max, used;
+};
+
 struct kv_lessor_config {
 	uint32_t group, node;
 	uint64_t ballot;
-	uint64_t grants_max;	 /* 0: it grants nothing */
+	uint64_t grants_max;	 /* its share; 0: it grants nothing */
+	struct kv_grant_pool *pool; /* borrowed; it may also use what the others leave. Or NULL */
 	uint64_t quiet_until_ns; /* unknown holders may know anything until then */
 	const struct kv_lessor_io *io;
 	void *ctx;

@@ -1,8 +1,10 @@
 /* Grants: the table of who may know which object, and the facts that holders are told. */
 #include "kv/lease/lessor_internal.h"
+#include "base/u64.h"
 
 #define ROOM_SHARE 8u	 /* of the table, kept for grants that leave */
 #define DROP_MAX   2048u /* grants at a time: the loop has heartbeats to send */
+#define BORROWED_NS NS_PER_S /* so often, a table above its share makes room for the others */
 
 static int grant_cmp(const struct grant *a, const struct grant *b)
 {
@@ -18,6 +20,22 @@ static int grant_cmp(const struct grant *a, const struct grant *b)
 RB_GENERATE_INTERNAL(grant_tree, grant, node, grant_cmp, static __attribute__((unused)))
 
 /* ---- the table ---- */
+
+static uint64_t count(const struct kv_lessor *l)
+{
+	return l->held_count + l->leaving_count;
+}
+
+/* Each table leaves an eighth of its limit free, so busy tables end up with equal parts. */
+uint64_t lessor__limit(const struct kv_lessor *l)
+{
+	const struct kv_grant_pool *p = l->cfg.pool;
+
+	if (!p || l->cfg.grants_max == 0)
+		return l->cfg.grants_max;
+	CHECK(p->used >= count(l));
+	return u64_max(l->cfg.grants_max, p->max - u64_min(p->max, p->used - count(l)));
+}
 
 struct grant *lessor__first(struct kv_lessor *l, uint64_t object)
 {
@@ -50,6 +68,8 @@ static void enlist(struct kv_lessor *l, struct grant *g, bool leaving, uint64_t 
 	g->since_ns = now_ns;
 	TAILQ_INSERT_TAIL(list, g, link);
 	++*(leaving ? &l->leaving_count : &l->held_count);
+	if (l->cfg.pool)
+		l->cfg.pool->used++;
 }
 
 static void delist(struct kv_lessor *l, struct grant *g)
@@ -58,6 +78,8 @@ static void delist(struct kv_lessor *l, struct grant *g)
 
 	TAILQ_REMOVE(list, g, link);
 	--*(g->leaving ? &l->leaving_count : &l->held_count);
+	if (l->cfg.pool)
+		l->cfg.pool->used--;
 }
 
 struct grant *lessor__hold(struct kv_lessor *l, struct holder *h, uint64_t object, uint64_t now_ns)
@@ -67,7 +89,7 @@ struct grant *lessor__hold(struct kv_lessor *l, struct holder *h, uint64_t objec
 
 	if (g) {
 		delist(l, g);
-	} else if (l->held_count + l->leaving_count < l->cfg.grants_max) {
+	} else if (count(l) < lessor__limit(l)) {
 		g = mem_must_dup(&probe, sizeof(probe));
 		RB_INSERT(grant_tree, &l->grants, g);
 		LIST_INSERT_HEAD(&h->grants, g, of_holder);
@@ -103,9 +125,15 @@ void lessor__take_back(struct kv_lessor *l, struct grant *g, uint64_t now_ns)
 
 void lessor__make_room(struct kv_lessor *l, uint64_t now_ns)
 {
-	uint64_t held_max = l->cfg.grants_max - l->cfg.grants_max / ROOM_SHARE;
+	uint64_t held_max = lessor__limit(l) - lessor__limit(l) / ROOM_SHARE;
 	struct grant *g, *next;
 
+	if (l->held_count > held_max + DROP_MAX) { /* the other tables have grown */
+		held_max = l->held_count - DROP_MAX;
+		lessor__arm(l, now_ns + LESSOR_DROP_PAUSE_NS);
+	}
+	if (l->held_count > l->cfg.grants_max)
+		lessor__arm(l, now_ns + BORROWED_NS);
 	if (l->held_count > held_max)
 		l->cfg.totals->evictions += l->held_count - held_max;
 	while (l->held_count > held_max)
@@ -136,6 +164,8 @@ void lessor__free_grants(struct kv_lessor *l)
 {
 	struct grant *next;
 
+	if (l->cfg.pool)
+		l->cfg.pool->used -= count(l);
 	TAILQ_CONCAT(&l->held, &l->leaving, link);
 	for (struct grant *g = TAILQ_FIRST(&l->held); g; g = next) {
 		next = TAILQ_NEXT(g, link);
@@ -157,7 +187,7 @@ uint32_t kv_lessor_sift(struct kv_lessor *l, uint64_t conn, struct slice wishes,
 	struct kv_wish w;
 	struct dec d;
 
-	if (!lessor__holder(l, conn) || l->held_count + l->leaving_count >= l->cfg.grants_max)
+	if (!lessor__holder(l, conn) || count(l) >= lessor__limit(l))
 		return 0;
 	dec_init(&d, wishes);
 	while (kv_wish_next(&d, &w)) {

@@ -15,6 +15,7 @@
 #define LESSOR_PLACE_SHIFT 48u	/* in the number of an object */
 #define LESSOR_CONTESTS 512u
 #define LESSOR_WAIVERS	16u /* of a holder; its transactions share them by sequence */
+#define LESSOR_DROP_PAUSE_NS (10 * NS_PER_MS) /* between two slices of many grants that go */
 
 struct recall { /* a command waits for a holder */
 	TAILQ_ENTRY(recall) link;
@@ -97,6 +98,7 @@ void lessor__await_no_more(struct kv_lessor *l, struct kv_lessor_write *w);
 void lessor__arm(struct kv_lessor *l, uint64_t at_ns);
 
 /* ---- lessor_grant.c ---- */
+uint64_t lessor__limit(const struct kv_lessor *l); /* of held and leaving grants, at present */
 struct grant *lessor__first(struct kv_lessor *l, uint64_t object); /* NULL: none */
 struct grant *lessor__next(struct grant *g);			   /* of the same object */
 /* The grant behind @g, or with NULL the first, among those of objects in @place. NULL: none. */

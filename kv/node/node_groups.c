@@ -72,11 +72,13 @@ void kv__groups_share(struct kv_node *n)
 		moving += has_learners(n, i);
 	}
 	share_among_movers(n, moving);
+	n->grants.max = n->cfg.grants_max;
 	n->transfer.log_pool =
 		n->cfg.retain_bytes ? 0 : n->space.budget / (moving ? 8 : KV_RETAINED_SHARE);
 	for (uint32_t i = 0; held > 0 && i < n->group_count; i++) {
 		struct kv_replica_shares s = {.retain_bytes = n->cfg.retain_bytes,
-					      .for_learners = has_learners(n, i)};
+					      .for_learners = has_learners(n, i),
+					      .grant_pool = &n->grants};
 
 		if (!s.retain_bytes)
 			s.retain_bytes = n->transfer.log_pool / held;

@@ -147,6 +147,8 @@ struct kv_node {
 	struct node_file_check *file_check; /* NULL unless it is online */
 	struct node_peers peers;
 	struct node_gate gate;
+	struct kv_grant_pool grants;
+	struct env_timer log_idle;
 	struct node_sessions sessions;
 	struct node_quotas quotas;
 	struct status_calls status;

@@ -56,16 +56,17 @@ static void add_inode(struct survey *s, struct slice name_value, struct buf *out
 	buf_release(&key);
 }
 
-static void add(struct survey *s, struct kv_fact f, struct buf *out)
+static void add(struct survey *s, struct kv_fact f, bool with_inode, struct buf *out)
 {
 	kv_fact_encode(out, &f);
-	if (s->of_client && f.kind == KV_FACT_VALUE && f.key.p[KV_OBJECT_SIZE] == FS_KIND_DENTRY)
+	if (with_inode && s->of_client &&
+	    f.kind == KV_FACT_VALUE && f.key.p[KV_OBJECT_SIZE] == FS_KIND_DENTRY)
 		add_inode(s, f.value, out);
 }
 
 struct range {
 	struct survey *survey;
-	uint32_t left;
+	uint32_t left, inodes_left;
 	size_t passed; /* bytes of values */
 	struct buf keys, end;
 };
@@ -80,13 +81,15 @@ static bool range_key(void *ctx, struct slice key, struct slice stored)
 	}
 	r->left--;
 	r->passed += stored.len;
-	add(r->survey, fact_of(key, stored), &r->keys);
+	add(r->survey, fact_of(key, stored), r->inodes_left > 0, &r->keys);
+	r->inodes_left -= r->inodes_left > 0;
 	return true;
 }
 
 static void add_range(struct survey *s, const struct kv_wish *w)
 {
-	struct range r = {.survey = s, .left = w->limit};
+	struct range r = {.survey = s, .left = w->limit,
+			  .inodes_left = w->inodes ? w->inodes : w->limit};
 	struct kv_fact f = {.kind = KV_FACT_RANGE, .key = w->key};
 
 	if (is_settled(s, w->key, w->to) &&
@@ -113,7 +116,7 @@ void apply_survey(struct tsm *t, struct txn_store *store, struct slice wishes, b
 		if (w.to.len)
 			add_range(&s, &w);
 		else
-			add(&s, look(&s, w.key, &stored), facts);
+			add(&s, look(&s, w.key, &stored), true, facts);
 	}
 	buf_release(&stored);
 	buf_release(&s.inode);

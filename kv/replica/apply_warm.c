@@ -19,6 +19,7 @@ struct step {
 	bool only_names;		    /* other records have no reference */
 	bool spares_blobs;
 	uint32_t left;	/* records of a range */
+	uint32_t bare;	/* the last so many of them lead to no reference */
 	size_t end;	/* a range ends when the walk has so many bytes; 0: no such limit */
 };
 
@@ -35,7 +36,8 @@ static bool visit(void *ctx, struct slice key, struct slice stored)
 	s->walk->bytes += stored.len + LOOKUP_CHARGE;
 	if (s->left-- == 0) /* a scan sees one record more than it returns */
 		return false;
-	if (s->refs[0] && (!s->only_names || key_kind(key) == FS_KIND_DENTRY) &&
+	if (s->refs[0] && s->left >= s->bare &&
+	    (!s->only_names || key_kind(key) == FS_KIND_DENTRY) &&
 	    txn_ref_key(s->refs[0], tsm_stored_value(stored, &version), &next))
 		look_up((struct step){.walk = s->walk, .refs = s->refs + 1}, buf_slice(&next),
 			(struct slice){0});
@@ -115,6 +117,7 @@ static void walk_job(struct kv_job *job)
 	txn_read_items(buf_slice(&job->bytes), walk_items, &w);
 	for (dec_init(&d, buf_slice(&job->wishes)); kv_wish_next(&d, &wish);) {
 		s.left = wish.limit;
+		s.bare = wish.inodes && wish.inodes < wish.limit ? wish.limit - wish.inodes : 0;
 		look_up(s, wish.key, wish.to);
 	}
 }

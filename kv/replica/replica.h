@@ -32,6 +32,7 @@
 #define KV_REPROPOSE_NS	      (1000ull * 1000 * 1000) /* a retry proposes again after so long */
 #define KV_WIND_UP_NS	      (5ull * 1000 * 1000) /* OUTCOME, END, FORGET wait so long for company, */
 #define KV_CONTENDED_NS	      (20ull * 1000 * 1000) /* but not for so long after a wait for locks */
+#define KV_FORGET_NS	      (50ull * 1000 * 1000) /* END and FORGET always do, on a slow disk */
 #define KV_CALLERS_MAX	      4u		  /* that wait for the same request */
 #define KV_MESSAGES_MAX	      16384u		  /* of other groups, given to the apply side */
 #define KV_MESSAGE_BYTES_MAX  (32u * 1024u * 1024u)
@@ -68,6 +69,7 @@ struct kv_replica_io {
 	/* As cell_set_new, for the next log_append. May be NULL. */
 	struct cell_set *(*take_cells)(void *ctx, const struct cell_source *from);
 	bool (*log_busy)(void *ctx);
+	bool (*log_slow)(void *ctx); /* as wal_is_slow; NULL: never */
 	bool (*log_can_take)(void *ctx, uint64_t bytes); /* reserve and all */
 	/* 0, and @bytes count as spent; ERR_BUSY: ask again soon; ERR_NOSPACE. Of any group. */
 	int (*admit)(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes);
@@ -142,6 +144,7 @@ struct kv_replica_shares { /* of what the node's replicas have together */
 	uint64_t retain_bytes;
 	bool for_learners; /* as in paxos_set_retention */
 	uint64_t grants_max; /* from the next reign on */
+	struct kv_grant_pool *grant_pool; /* likewise; borrowed; may be NULL */
 };
 void kv_replica_set_shares(struct kv_replica *r, const struct kv_replica_shares *s);
 void kv_replica_set_boot(struct kv_replica *r, uint64_t boot);

@@ -31,6 +31,7 @@ void kv__lease_begin(struct kv_replica *r, paxos_ballot ballot)
 				       .node = PAXOS_BALLOT_NODE(ballot),
 				       .ballot = ballot,
 				       .grants_max = r->grants_max,
+				       .pool = r->grant_pool,
 				       .quiet_until_ns = r->quiet_until_ns,
 				       .io = &io,
 				       .ctx = r,

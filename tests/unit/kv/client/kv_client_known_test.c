@@ -131,7 +131,31 @@ static void it_knows_exactly_what_it_was_told(void)
 	CHECK_U64_EQ(known_count(&known), 0);
 }
 
+static void a_slide_only_forgets(void)
+{
+	unsigned kept = 0;
+
+	memset(model, 0, sizeof(model));
+	known_init(&known);
+	for (uint64_t version = 2; version < 20000; version++) {
+		unsigned object = below(OBJECTS);
+		struct txn_value v;
+
+		learn_any(version);
+		if (below(16) == 0)
+			known_slide(&known, group_of(object), key_at(object, below(PLACES)), below(6));
+		for (unsigned place = 0; place < PLACES; place++) {
+			if (known_get(&known, group_of(object), key_at(object, place), &v))
+				kept += check_get(object, place);
+		}
+	}
+	CHECK_TRUE(kept > 10000);
+	known_trim(&known, 0);
+	CHECK_U64_EQ(known.bytes, 0);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(it_knows_exactly_what_it_was_told),
+	CHECK_TEST(a_slide_only_forgets),
 };
 CHECK_MAIN(tests)

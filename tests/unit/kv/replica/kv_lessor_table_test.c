@@ -169,7 +169,51 @@ static void the_grants_of_a_closed_holder_go_in_slices(void)
 	kv_lessor_free(l);
 }
 
+/* Tells @count new objects. Returns the grants that @l then holds. */
+static uint64_t grant_new(struct kv_lessor *l, uint32_t count, uint64_t now_ns)
+{
+	static uint64_t object;
+	uint8_t key[] = {[KV_OBJECT_SIZE] = FS_KIND_INODE};
+	struct kv_fact f = {.kind = KV_FACT_ABSENT, .key = slice_of(key, sizeof(key))};
+	struct kv_lease_status s = {0};
+	struct buf facts = BUF_INIT;
+
+	while (count-- > 0) {
+		be64_put(key + 2, ++object);
+		kv_fact_encode(&facts, &f);
+	}
+	kv_lessor_tick(l, now_ns);
+	kv_lessor_heard(l, ANN, &(struct kv_leased){.op = KV_LEASED_READ}, now_ns);
+	kv_lessor_grant(l, ANN, buf_slice(&facts), 0, now_ns);
+	buf_release(&facts);
+	kv_lessor_count(l, now_ns, &s);
+	return s.grants;
+}
+
+static void a_table_uses_what_the_others_leave(void)
+{
+	static const struct kv_lessor_io io = {.send = lose_news};
+	struct kv_lessor_totals totals = {0};
+	struct kv_grant_pool pool = {.max = 8000};
+	struct kv_lessor_config cfg = {.grants_max = 500, .pool = &pool, .io = &io, .totals = &totals};
+	struct kv_lessor *first = kv_lessor_new(&cfg), *second = kv_lessor_new(&cfg);
+	uint64_t now_ns = 0;
+
+	CHECK_U64_EQ(grant_new(first, 7000, now_ns), 7000);
+	while (now_ns < 60 * NS_PER_S) { /* the first one is idle, and still makes room */
+		now_ns += 100 * MS;
+		kv_lessor_tick(first, now_ns);
+		(void)grant_new(second, 100, now_ns);
+		CHECK_TRUE(pool.used <= pool.max);
+	}
+	CHECK_TRUE(grant_new(second, 0, now_ns) > 3000 && grant_new(first, 0, now_ns) > 2000);
+	kv_lessor_free(first);
+	kv_lessor_free(second);
+	CHECK_U64_EQ(pool.used, 0);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(a_table_uses_what_the_others_leave),
 	CHECK_TEST_WITH(setup, teardown, a_holder_that_does_not_ask_again_loses_the_object),
 	CHECK_TEST_WITH(setup, teardown, contests_double_while_they_follow_each_other),
 	CHECK_TEST_WITH(setup, teardown, a_new_file_inherits_the_contest),

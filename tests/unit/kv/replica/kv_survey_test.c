@@ -57,6 +57,24 @@ static void names_bring_their_inodes_to_clients(void)
 	CHECK_STR_EQ(survey("5Da", false), "5Da=@6");
 }
 
+/* The bytes of a released client's wish come first, so a released node takes those. */
+static void a_listing_may_leave_inodes_out(void)
+{
+	struct kv_wish w = {lease_key("5D"), lease_key("5E"), .limit = 9, .inodes = 1};
+	struct buf wishes = BUF_INIT;
+	struct txn_mini m;
+
+	lease_mini(&m, "7I=c");
+	execute(&m);
+	kv_wish_encode(&wishes, &w);
+	CHECK_TRUE(slice_has_prefix(buf_slice(&wishes), lease_wishes("5D..5E/9")));
+	buf_add_slice(&wishes, lease_wishes("5Db"));
+	apply_survey(h.tsm[0], txn_mem_store(h.mem[0]), buf_slice(&wishes), true, &facts);
+	CHECK_STR_EQ(lease_facts_text(buf_slice(&facts)),
+		     "5D..5E 5Da=@6 6I=b 5Db=@7 5Dc=@9 5Db=@7 7I=c");
+	buf_release(&wishes);
+}
+
 static void a_range_ends_before_the_first_key_that_it_lacks(void)
 {
 	CHECK_STR_EQ(survey("5Db..5E/1", true), "5Db..5Dc 5Db=@7");
@@ -105,6 +123,7 @@ static void the_facts_of_a_read_are_bounded(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, names_bring_their_inodes_to_clients),
+	CHECK_TEST_WITH(setup, teardown, a_listing_may_leave_inodes_out),
 	CHECK_TEST_WITH(setup, teardown, a_range_ends_before_the_first_key_that_it_lacks),
 	CHECK_TEST_WITH(setup, teardown, only_locks_for_writing_hide_keys),
 	CHECK_TEST_WITH(setup, teardown, keys_of_others_and_failed_reads_are_unknown),

@@ -28,6 +28,7 @@ struct init_run {
 	uint32_t count;
 	struct kv_layout layout;
 	bool formatted; /* by this run */
+	uint32_t level; /* that this run has put in force; or 0 */
 	struct msg *msg;
 };
 
@@ -222,8 +223,7 @@ static int make_standby(struct init_run *r, struct kv_client *c, const char *end
 	return err;
 }
 
-/* A read in each group tells that it serves; then the root directory. */
-static int wait_and_format(struct init_run *r, const char *endpoints)
+static int open_client(struct init_run *r, const char *endpoints, struct kv_client **out)
 {
 	struct kv_client_config cfg = {.endpoints = endpoints,
 				       .transport = r->transport,
@@ -232,9 +232,16 @@ static int wait_and_format(struct init_run *r, const char *endpoints)
 				       .timeout_ns = r->options->timeout_ns,
 				       .connect_timeout_ns = r->options->timeout_ns,
 				       .name = "paxfs init"};
+
+	return kv_client_open(&cfg, out, r->msg);
+}
+
+/* A read in each group tells that it serves; then the root directory. */
+static int wait_and_format(struct init_run *r, const char *endpoints)
+{
 	struct kv_client *c;
 	struct fs_backend b;
-	int err = kv_client_open(&cfg, &c, r->msg);
+	int err = open_client(r, endpoints, &c);
 
 	if (err)
 		return err;
@@ -276,10 +283,12 @@ static int finish(struct init_run *r, const char *endpoints)
 	struct kv_steer_route route = {r->transport, r->env, endpoints,
 				       env_mono_ns(r->env) + r->options->timeout_ns};
 	bool is_new = r->formatted || r->layout.version == KV_ROSTER_BORN; /* else it may go back */
-	struct kv_steer q = {KV_STEER_FINISH, .number = is_new ? KV_LEVEL : KV_LEVEL_ROSTER};
+	struct kv_steer q = {KV_STEER_FINISH, .number = is_new ? KV_LEVEL_FINISHED : KV_LEVEL_ROSTER};
 	struct buf reply = BUF_INIT;
 	int err = 0;
 
+	if (r->formatted && !r->options->standby) /* a standby takes its source's version */
+		q.number = KV_LEVEL;
 	for (uint32_t i = 0; i < r->layout.node_count && !err; i++) {
 		struct kv_report report = {0};
 
@@ -294,7 +303,23 @@ static int finish(struct init_run *r, const char *endpoints)
 	buf_release(&reply);
 	if (err && err != ERR_UNSUPPORTED)
 		return msg_wrap(r->msg, err, "the store works, but needs `paxfs upgrade --finish`");
+	r->level = err ? 0 : q.number;
 	return 0;
+}
+
+static int raise_file_system(struct init_run *r, const char *endpoints)
+{
+	struct kv_client *c = NULL;
+	struct fs_backend b;
+	int err = open_client(r, endpoints, &c);
+
+	if (!err) {
+		fs_backend_kv(&b, c, r->env, r->admin->fibers);
+		err = fs_raise_both(&b, r->msg);
+	}
+	kv_client_close(c);
+	return err ? msg_wrap(r->msg, err, "the store works, but needs `paxfs upgrade --file-system`")
+		   : 0;
 }
 
 int cluster_init(struct admin *a, const char *endpoints, const struct cluster_init_options *o,
@@ -328,6 +353,8 @@ int cluster_init(struct admin *a, const char *endpoints, const struct cluster_in
 		a->host->explain_timeout(a, endpoints, m);
 	if (!err && (r.formatted || o->closed))
 		err = finish(&r, endpoints);
+	if (!err && kv_has(r.level, KV_FEATURE_NEAR_STRIPES))
+		err = raise_file_system(&r, endpoints);
 	if (!err) {
 		memcpy(out->cluster, r.layout.cluster, KV_CLUSTER_ID_SIZE);
 		out->nodes = r.layout.node_count;

@@ -61,6 +61,13 @@ static int weigh(void *ctx, uint16_t place, uint64_t *bytes)
 	return kv_client_weigh(ctx, place, bytes);
 }
 
+static bool is_wide(void *ctx)
+{
+	const struct kv_layout *l = kv_client_layout(ctx);
+
+	return l->node_count > l->groups[l->group_count - 1].member_count;
+}
+
 static int confirm(void *ctx)
 {
 	return kv_client_session_confirm(ctx);
@@ -100,6 +107,7 @@ void fs_backend_kv(struct fs_backend *b, struct kv_client *c, struct env *env,
 				 .space = space,
 				 .probe = probe,
 				 .weigh = weigh,
+				 .is_wide = is_wide,
 				 .session_lost = session_lost,
 				 .ctx = c,
 				 .client = c,

@@ -21,9 +21,24 @@ uint16_t fs__place_hash(uint64_t number, uint64_t salt)
 	return (uint16_t)(mix(mix(number) ^ salt) >> 49);
 }
 
+static bool is_near(uint64_t data_id, uint64_t stripe)
+{
+	uint64_t counter = fs_counter_of(data_id);
+	uint64_t kind = counter < FS_COUNTER_STEP ? FS_NEAR_NONE : counter % FS_NEAR_KINDS;
+
+	return kind == FS_NEAR_ALL || (kind == FS_NEAR_FIRST_GIB && stripe < (1u << 30) / STRIPE_SIZE);
+}
+
 uint16_t fs__stripe_place(uint64_t data_id, uint64_t stripe)
 {
-	return stripe == 0 ? fs__place(data_id) : fs__place_hash(data_id, stripe);
+	uint16_t home = fs__place(data_id);
+	uint32_t twin = (home ^ FS_WINDOW_PLACES) / FS_WINDOW_PLACES * FS_WINDOW_PLACES;
+
+	if (stripe == 0)
+		return home;
+	if (!is_near(data_id, stripe))
+		return fs__place_hash(data_id, stripe);
+	return (uint16_t)(twin + (fs__place_hash(data_id, 0) + stripe) % FS_WINDOW_PLACES);
 }
 
 /* ---- keys ---- */
@@ -303,7 +318,7 @@ int fs__system_decode(struct slice value, struct fs_system *out)
 		return ERR_CORRUPT;
 	out->version = le32_get(value.p);
 	if (value.len != FS_SYSTEM_SIZE)
-		return out->version > FS_FORMAT_VERSION ? 0 : ERR_CORRUPT;
+		return out->version > FS_VERSION_NEAR ? 0 : ERR_CORRUPT;
 	memcpy(out->hash_key, value.p + 8, sizeof(out->hash_key));
 	return 0;
 }

@@ -13,7 +13,7 @@
 
 /* Of the F record. What 2 adds to inode records, 1 has as zeros, and they mean "not known": a file
  * system of 1 is opened, and becomes one of 2. Inode records are of version 1 in both. */
-#define FS_FORMAT_VERSION 2u
+#define FS_FORMAT_VERSION 2u /* fs_format and fs_open go no further; see FS_VERSION_NEAR */
 #define FS_FORMAT_OLDEST  1u
 #define FS_INODE_VERSION  1u
 
@@ -30,6 +30,11 @@ static inline uint64_t fs__number(uint16_t place, uint64_t counter)
 {
 	return (uint64_t)place << FS_NUMBER_BITS | (counter & FS_COUNTER_MASK);
 }
+
+#define FS_WINDOW_PLACES 64u /* a power of two; windows begin at its multiples */
+
+/* Which stripes of a data id are near. From FS_COUNTER_STEP on, it is the counter's remainder. */
+enum fs_near { FS_NEAR_NONE, FS_NEAR_FIRST_GIB, FS_NEAR_ALL, FS_NEAR_KINDS };
 
 uint16_t fs__place_hash(uint64_t number, uint64_t salt);
 uint16_t fs__stripe_place(uint64_t data_id, uint64_t stripe);
@@ -233,6 +238,8 @@ int fs__batch_decode(struct slice value, uint64_t *owner, uint32_t *count);
 
 #define FS_HOLD_SIZE 8u
 void fs__key_hold(struct fs_key *k, fs_ino ino, uint64_t session);
+
+#define FS_F_COUNTER ((struct txn_field){.offset = 0, .width = 8}) /* of KV_KEY_INODES */
 
 #define FS_SYSTEM_SIZE 24u
 #define FS_F_FORMAT    ((struct txn_field){.offset = 0, .width = 4})

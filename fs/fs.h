@@ -29,9 +29,19 @@ typedef uint64_t fs_ino;
 #define FS_NUMBER_BITS	48
 #define FS_COUNTER_MASK ((1ull << FS_NUMBER_BITS) - 1)
 
+/* Version 3 of the file system adds this to the counter (README.md, "Where stripes lie"). */
+#define FS_COUNTER_STEP (1ull << 35)
+
+static inline uint64_t fs_counter_of(uint64_t number)
+{
+	return volume_strip(number) & FS_COUNTER_MASK;
+}
+
 static inline uint64_t fs_ino_shown(fs_ino ino)
 {
-	return volume_strip(ino) & FS_COUNTER_MASK;
+	uint64_t counter = fs_counter_of(ino);
+
+	return counter < FS_COUNTER_STEP ? counter : counter - FS_COUNTER_STEP;
 }
 
 struct fs;
@@ -49,6 +59,7 @@ struct fs_backend {
 	int (*probe)(void *ctx, uint32_t group,
 		     void (*claim)(void *arg, const struct txn_claim *k, bool wanted), void *arg);
 	int (*weigh)(void *ctx, uint16_t place, uint64_t *bytes);
+	bool (*is_wide)(void *ctx); /* has the store more nodes than copies? NULL: no */
 	/* Blocks the fiber until the version of @key is not @version (0: absent), and puts it into
 	 * *now; or until @wait_ns passed (ERR_TIMEOUT). See kv_client_watch. */
 	int (*watch)(void *ctx, struct slice key, uint64_t version, uint64_t wait_ns, uint64_t *now);
@@ -142,7 +153,17 @@ struct fs_options {
  * ERR_EXISTS and changes nothing. */
 int fs_format(const struct fs_backend *b, const struct fs_cred *owner);
 
-/* From a fiber: checks the format version, and raises an older one unless read-only. ERR_NOT_READY
+/* The steps to version 3 may be repeated. After this one, no older program opens the file system.
+ * ERR_RANGE: the counter is too high for version 3. Else errors as of fs_open. */
+int fs_raise_version(const struct fs_backend *b, struct msg *m);
+/* Raises version and counter, so that new files get near stripes. The nodes must refuse older
+ * programs by then. It never gives ERR_RANGE. */
+int fs_raise_both(const struct fs_backend *b, struct msg *m);
+int fs_raise_sealed(const struct fs_backend *b, struct msg *m); /* only the version, of a standby */
+#define FS_VERSION_NEAR 3u
+int fs_read_version(const struct fs_backend *b, uint32_t *version, struct msg *m);
+
+/* From a fiber: checks the format version, and raises version 1 unless read-only. ERR_NOT_READY
  * when not formatted, ERR_UNSUPPORTED of a later version, ERR_READ_ONLY from a standby. */
 int fs_open(const struct fs_backend *b, const struct fs_options *o, struct fs **out, struct msg *m);
 /* A snapshot of @live, as a frozen observer, without a request. @b: of fs_backend_pinned. */

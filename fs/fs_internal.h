@@ -156,6 +156,7 @@ struct fs {
 	uint8_t hash_key[16];
 	uint32_t rescues, rescues_checked; /* the key is in doubt while they differ */
 	bool replaced;			   /* a rescue has lost the file system that was opened */
+	bool is_version_3;		   /* false: it was not, when last read */
 	uint64_t hash_mask; /* all ones; tests make ties with fewer */
 	bool scatter; /* for tests of two-phase commit: no new directory stays near its parent */
 	bool no_turns; /* for tests: writes ignore turns and may give up, as in 0.4.0 */
@@ -239,6 +240,12 @@ struct fs {
 		bool is_lost;
 	} exclusive;
 };
+
+/* fs_version.c. Reads the hash key, too. Errors as of fs_open. */
+int fs__read_system(struct fs *fs, uint32_t *version, struct msg *m);
+int fs__settle_version(struct fs *fs, struct msg *m); /* the same; then it raises version 1 */
+/* ERR_UNSUPPORTED: @m has a number of version 3, but the file system has not. It may block. */
+int fs__check_numbers(struct fs *fs, const struct txn_mini *m);
 
 struct fs *fs__new(const struct fs_backend *b, const struct fs_options *o); /* without a request */
 
@@ -369,6 +376,8 @@ static inline bool fs__may_be_volume(const struct fs_attr *a)
 
 /* ---- inode numbers ---- */
 
+/* The last number that was given out, to an inode or to contents, or is in some mount's hand. */
+int fs__counter_get(struct fs *fs, uint64_t *counter);
 int fs__ino_next(struct fs *fs, uint64_t *counter);
 int fs__ino_beside(struct fs *fs, uint64_t number, uint64_t *counter); /* with its volume */
 void fs__meta_key(struct fs_key *k, const char *name);

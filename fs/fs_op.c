@@ -60,6 +60,8 @@ static int exec(struct fs_op *op)
 	if (fs->abandoned)
 		return ERR_INTERRUPTED;
 	err = fs__check_system(fs);
+	if (!err)
+		err = fs__check_numbers(fs, &op->m);
 	if (err)
 		return err;
 	if (op->guard && fs__locks_lost(fs, op->guard, op->epoch))

@@ -122,76 +122,6 @@ int fs_format(const struct fs_backend *b, const struct fs_cred *owner)
 
 /* ---- open and close ---- */
 
-/* From then on older programs do not open it. ERR_CONDITION: another program has raised it. */
-static int raise_format(struct fs *fs, uint32_t from, struct msg *m)
-{
-	struct fs_key k;
-	struct fs_op op;
-	int err;
-
-	fs__op_begin(&op, fs);
-	do {
-		fs__op_reset(&op);
-		fs__key_system(&k);
-		txn_if_field_u64(&op.m, fs__key_slice(&k), FS_F_FORMAT, from);
-		txn_set_u64(&op.m, fs__key_slice(&k), FS_F_FORMAT, FS_FORMAT_VERSION);
-		err = fs__op_exec(&op);
-	} while (fs__op_again(&op, &err));
-	fs__op_end(&op);
-	if (!err || err == ERR_CONDITION)
-		return err;
-	return msg_set(m, err, "raising the file system's format version from %u to %u: %s", from,
-		       FS_FORMAT_VERSION, err_text(err));
-}
-
-static int read_system(struct fs *fs, uint32_t *version, struct msg *m)
-{
-	struct fs_system sys;
-	struct fs_key k;
-	struct fs_op op;
-	int err;
-
-	fs__op_begin(&op, fs);
-	fs__key_system(&k);
-	txn_get(&op.m, fs__key_slice(&k));
-	err = fs__op_read(&op);
-	if (!err)
-		err = fs__op_value(&op, 0)->status;
-	if (!err)
-		err = fs__system_decode(fs__op_value(&op, 0)->value, &sys);
-	fs__op_end(&op);
-	if (err == ERR_NOT_FOUND)
-		return msg_set(m, ERR_NOT_READY, "the store holds no file system yet");
-	if (err == ERR_READ_ONLY)
-		return msg_set(m, err,
-			       "the store is a standby: mount it to read its steps, or see `paxfs "
-			       "mirror`");
-	if (err)
-		return msg_set(m, err, "reading the file system's record: %s", err_text(err));
-	if (sys.version < FS_FORMAT_OLDEST || sys.version > FS_FORMAT_VERSION)
-		return msg_set(m, ERR_UNSUPPORTED,
-			       "the file system has format version %u, this program knows %u",
-			       sys.version, FS_FORMAT_VERSION);
-	memcpy(fs->hash_key, sys.hash_key, sizeof(fs->hash_key));
-	*version = sys.version;
-	return 0;
-}
-
-/* Who was faster may have raised it further than this program knows: it is looked at again. */
-static int settle_format(struct fs *fs, struct msg *m)
-{
-	uint32_t version = 0;
-	int err;
-
-	do {
-		err = read_system(fs, &version, m);
-		if (err || version == FS_FORMAT_VERSION || fs->o.read_only)
-			return err;
-		err = raise_format(fs, version, m);
-	} while (err == ERR_CONDITION);
-	return err;
-}
-
 struct fs *fs__new(const struct fs_backend *b, const struct fs_options *o)
 {
 	struct fs *fs = mem_must_alloc(sizeof(*fs));
@@ -235,7 +165,7 @@ static void fs_free(struct fs *fs)
 int fs_open(const struct fs_backend *b, const struct fs_options *o, struct fs **out, struct msg *m)
 {
 	struct fs *fs = fs__new(b, o);
-	int err = settle_format(fs, m);
+	int err = fs__settle_version(fs, m);
 
 	if (!err) {
 		err = fs__holds_join(fs);
@@ -260,6 +190,7 @@ struct fs *fs_open_snapshot(const struct fs *live, const struct fs_backend *b)
 							.frozen = true});
 
 	fs->hash_mask = live->hash_mask;
+	fs->is_version_3 = live->is_version_3;
 	memcpy(fs->hash_key, live->hash_key, sizeof(live->hash_key));
 	return fs;
 }
@@ -279,7 +210,7 @@ int fs_read_hash_key(const struct fs_backend *b, uint8_t key[FS_HASH_KEY_SIZE])
 	struct fs fs = {.b = *b};
 	uint32_t version;
 	struct msg m;
-	int err = read_system(&fs, &version, &m);
+	int err = fs__read_system(&fs, &version, &m);
 
 	if (!err)
 		memcpy(key, fs.hash_key, sizeof(fs.hash_key));

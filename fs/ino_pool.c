@@ -3,9 +3,8 @@
 
 #include "base/bytes.h"
 #include "base/trace.h"
+#include "fs/names/spread.h"
 #include "kv/layout.h"
-
-#define COUNTER ((struct txn_field){.offset = 0, .width = 8})
 
 void fs__meta_key(struct fs_key *k, const char *name)
 {
@@ -18,10 +17,38 @@ void fs__meta_key(struct fs_key *k, const char *name)
 	buf_release(&b);
 }
 
+int fs__counter_get(struct fs *fs, uint64_t *counter)
+{
+	const struct txn_value *v;
+	struct fs_key k;
+	struct fs_op op;
+	int err;
+
+	fs__op_begin(&op, fs);
+	fs__meta_key(&k, KV_KEY_INODES);
+	txn_get(&op.m, fs__key_slice(&k));
+	err = fs__op_read(&op);
+	if (!err) {
+		v = fs__op_value(&op, 0);
+		err = v->status ? v->status : v->value.len == 8 ? 0 : ERR_CORRUPT;
+		if (!err)
+			*counter = le64_get(v->value.p);
+	}
+	fs__op_end(&op);
+	return err;
+}
+
+/* How many numbers pass for each one that is used. */
+static uint32_t stride(const struct fs *fs)
+{
+	return fs->pool.end > FS_COUNTER_STEP ? FS_NEAR_KINDS : 1;
+}
+
 /* One entry: the counter moves on by a batch, and the batch is ours. One that may have been reserved
  * without our knowing is nobody's. */
 static int reserve(struct fs *fs, uint64_t *next, uint64_t *end)
 {
+	uint32_t batch = FS_INO_BATCH * stride(fs);
 	struct fs_key k;
 	struct fs_op op;
 	int err;
@@ -30,14 +57,14 @@ static int reserve(struct fs *fs, uint64_t *next, uint64_t *end)
 	fs__meta_key(&k, KV_KEY_INODES);
 	do {
 		fs__op_reset(&op);
-		txn_add(&op.m, fs__key_slice(&k), COUNTER, FS_INO_BATCH, true);
+		txn_add(&op.m, fs__key_slice(&k), FS_F_COUNTER, batch, true);
 		err = fs__op_exec_for(&op, TXN_FOR_UNORDERED);
 	} while ((fs__err_transient(err) || err == ERR_OUTCOME) && !(err = fs__op_conflict(&op)));
 	if (!err && op.r.numbers[0] > FS_COUNTER_MASK)
 		err = ERR_NOSPACE;
 	if (!err) {
 		*end = op.r.numbers[0] + 1;
-		*next = *end - FS_INO_BATCH;
+		*next = *end - batch;
 	}
 	fs__op_end(&op);
 	return err;
@@ -65,6 +92,8 @@ static void fill(struct fs *fs, struct fs_task *t)
 	uint64_t next = 0, end = 0;
 
 	(void)t;
+	if (fs->is_version_3)
+		(void)fs__spread_near(fs); /* its figures arrive with the numbers */
 	fs->pool.err = reserve_traced(fs, &next, &end);
 	if (!fs->pool.err) {
 		fs->pool.spare_next = next;
@@ -105,10 +134,8 @@ static int wait_filled(struct fs *fs)
 		       : fs->pool.err;
 }
 
-int fs__ino_next(struct fs *fs, uint64_t *counter)
+static int take(struct fs *fs, uint64_t *counter)
 {
-	if (fs->view)
-		return fs__view_number(fs->view, counter);
 	while (fs->pool.next == fs->pool.end) {
 		if (fs->pool.spare_next == fs->pool.spare_end) {
 			int err = wait_filled(fs);
@@ -122,9 +149,21 @@ int fs__ino_next(struct fs *fs, uint64_t *counter)
 		fs->pool.spare_next = fs->pool.spare_end;
 	}
 	*counter = fs->pool.next++;
-	if (fs->pool.end - fs->pool.next < FS_INO_LOW)
+	if (fs->pool.end - fs->pool.next < (uint64_t)FS_INO_LOW * stride(fs))
 		(void)start_filling(fs); /* early; a failure shows when the numbers run out */
 	return 0;
+}
+
+int fs__ino_next(struct fs *fs, uint64_t *counter)
+{
+	int err;
+
+	if (fs->view)
+		return fs__view_number(fs->view, counter);
+	do
+		err = take(fs, counter);
+	while (!err && *counter >= FS_COUNTER_STEP && *counter % FS_NEAR_KINDS != fs__spread_near(fs));
+	return err;
 }
 
 int fs__ino_beside(struct fs *fs, uint64_t number, uint64_t *counter)

@@ -13,35 +13,13 @@
 #define STATFS_WAIT  (1500 * NS_PER_MS) /* for newer figures */
 #define STATFS_STEP  (2 * NS_PER_MS)
 
-/* The counter: numbers that were given out, to inodes and to contents, or are in some mount's hand. */
-static int numbers_used(struct fs *fs, uint64_t *used)
-{
-	const struct txn_value *v;
-	struct fs_key k;
-	struct fs_op op;
-	int err;
-
-	fs__op_begin(&op, fs);
-	fs__meta_key(&k, KV_KEY_INODES);
-	txn_get(&op.m, fs__key_slice(&k));
-	err = fs__op_read(&op);
-	if (!err) {
-		v = fs__op_value(&op, 0);
-		err = v->status ? v->status : v->value.len == 8 ? 0 : ERR_CORRUPT;
-		if (!err)
-			*used = le64_get(v->value.p);
-	}
-	fs__op_end(&op);
-	return err;
-}
-
 static int ask(struct fs *fs, struct fs_statfs *out, uint64_t *least)
 {
 	uint64_t total = STATFS_BYTES, free = STATFS_BYTES, used = 0;
 	int err = fs->b.space ? fs->b.space(fs->b.ctx, &total, &free, least) : 0;
 
 	if (!err)
-		err = numbers_used(fs, &used);
+		err = fs__counter_get(fs, &used);
 	if (err)
 		return err;
 	*out = (struct fs_statfs){.block_size = STATFS_BLOCK,
@@ -49,7 +27,7 @@ static int ask(struct fs *fs, struct fs_statfs *out, uint64_t *least)
 				  .blocks_free = free / STATFS_BLOCK,
 				  .blocks_available = free / STATFS_BLOCK,
 				  .files = FS_COUNTER_MASK,
-				  .files_free = FS_COUNTER_MASK - (used & FS_COUNTER_MASK)};
+				  .files_free = FS_COUNTER_MASK - fs_ino_shown(used)};
 	return 0;
 }
 

@@ -8,7 +8,8 @@
 
 #include "base/msg.h"
 
-#define KV_LEVEL 7u /* the highest that this program speaks */
+#define KV_LEVEL	  8u /* the highest that this program speaks */
+#define KV_LEVEL_FINISHED 7u /* the highest that keeps older clients working: `upgrade --finish` */
 
 /* Whose level decides. An upgrade raises them in this order. */
 enum kv_level_source {
@@ -50,7 +51,9 @@ enum kv_level_source {
 	X(SITES, 6, EPOCH, "a mirror", false)                                                      \
 	X(PUSHES, 6, MARK, "faster large writes", false)                                           \
 	X(REVERTS, 7, EPOCH, "promotion of a full standby", true)                                  \
-	X(LOST_BLOCKS, 7, MARK, "giving up unreadable blocks", true)
+	X(LOST_BLOCKS, 7, MARK, "giving up unreadable blocks", true)                               \
+	X(EARLY_RECORDS, 7, MARK, "faster large writes to slow disks", false)                      \
+	X(NEAR_STRIPES, 8, MARK, "version 3 of the file system", false)
 
 #define X(name, level, source, text, advertised) KV_FEATURE_##name,
 enum kv_feature { KV_FEATURES(X) KV_FEATURE_COUNT };
@@ -66,7 +69,7 @@ bool kv_has(uint32_t level, enum kv_feature f);
 enum kv_level_source kv_feature_source(enum kv_feature f);
 /* Says in @m that @f is missing, and how to get it. Returns @err. */
 int kv_feature_refuse(enum kv_feature f, int err, struct msg *m);
-/* What a store below KV_LEVEL gains first by an upgrade: "a, b and c". The text lies in @m. */
+/* What a store below KV_LEVEL_FINISHED gains first by an upgrade: "a, b and c". The text lies in @m. */
 const char *kv_features_above(uint32_t level, struct msg *m);
 
 #endif

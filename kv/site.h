@@ -95,9 +95,11 @@ int kv_site_take_over(struct kv_client *c, struct kv_site *out, struct msg *m);
  * step, sets `latest_id`, and stores @s. After an error, take over again: the record tells whether
  * the step has finished. ERR_EXISTS: another snapshot has the name. */
 int kv_site_commit(struct kv_client *c, struct kv_site *s, const char *name, struct msg *m);
-/* Raises the inode counter of @standby to that of @source, and copies the records of volumes.
- * Call it before each commit. Quotas have no effect until the state is SOURCE. */
-int kv_site_copy_meta(struct kv_client *source, struct kv_client *standby, struct msg *m);
+int kv_site_get_counter(struct kv_client *c, uint64_t *counter, struct msg *m); /* of inodes */
+/* Raises the inode counter of @standby to @counter, which is that of @source, and copies the records of
+ * volumes. Call it before each commit. Quotas have no effect until the state is SOURCE. */
+int kv_site_copy_meta(struct kv_client *source, struct kv_client *standby, uint64_t counter,
+		      struct msg *m);
 /* Gets the answer of meta's leader to KV_REPORT. */
 int kv_site_leader_report(struct kv_client *c, struct buf *out, struct msg *m);
 

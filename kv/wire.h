@@ -75,7 +75,8 @@ enum kv_frame {
 	KV_WHO = 36,	  /* no body, or KV_WHO_OPERATOR -> the door, and the caller's role.
 			   * ERR_LIMIT: the node takes no more clients */
 	KV_PRESENT = 37,  /* a mount names its key and session to a store that is not closed */
-	KV_VISITORS = 38, /* no body -> who is connected, and what each has presented */
+	KV_VISITORS = 38, /* no body, or KV_VISITORS_LEVEL_8 -> who is connected, and what each has
+			   * presented */
 	KV_ENROL = 39,	  /* the cluster's key */
 	KV_SECRET = 40,	  /* no body -> the cluster's key */
 	KV_CLAIM = 41,	  /* a token's secret */

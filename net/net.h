@@ -22,6 +22,7 @@
 #define NET_PROTOCOL_VERSION 3
 #define NET_FLAG_REPLY	     1u /* answers the call with this id */
 #define NET_FLAG_TRACED	     2u /* the id is of trace_frame_id(); to a caller: for trace_hear() */
+#define NET_FLAG_LEVEL_8     4u /* on each call of a program that speaks it; older ones ignore it */
 #define NET_ID_NO_CALL	     UINT64_MAX /* of a request by net_send(): on_frame gets the reply */
 #define NET_CALLS_MAX	     65536u /* in flight, per peer */
 #define NET_CONNS_MAX	     20480u /* open, per listener */

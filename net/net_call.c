@@ -222,6 +222,7 @@ int net_call_waiting(struct net_peer *p, uint8_t type, const struct slice *parts
 		.peer = p,
 		.fiber = fiber_self(),
 		.type = type,
+		.flags = NET_FLAG_LEVEL_8,
 		.parts = parts,
 		.part_count = n,
 		.reply = reply,
@@ -235,7 +236,7 @@ int net_call_waiting(struct net_peer *p, uint8_t type, const struct slice *parts
 		return err;
 	c.id = trace_frame_id(c.fiber);
 	if (c.id)
-		c.flags = NET_FLAG_TRACED;
+		c.flags |= NET_FLAG_TRACED;
 	else
 		c.id = ++p->last_call_id;
 	p->call_count++;

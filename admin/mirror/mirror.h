@@ -6,6 +6,8 @@
 #include "admin/mirror/mirror_copy.h"
 #include "admin/mirror/mirror_decide.h"
 
+struct fs_backend;
+
 struct mirror { /* the caller sets the first part, and zeroes the rest */
 	struct kv_client_config config; /* of the standby; what it points to is borrowed */
 	struct kv_client *source;	/* borrowed; only mirror_step needs it */
@@ -61,6 +63,12 @@ int mirror_undo(struct mirror *mi, struct msg *m);
 int mirror_restore(struct mirror *mi, uint64_t id, struct msg *m);
 /* ERR_NOSPACE: mirror_restore might write @free_bytes or more. */
 int mirror_check_space(struct mirror *mi, uint64_t id, uint64_t free_bytes, struct msg *m);
+
+/* The inode counter that the standby needs. For one of version 3, it makes the standby refuse older
+ * clients. */
+int mirror_take_counter(struct mirror *mi, uint64_t *counter, struct msg *m);
+/* For a promotion: the step may be older than that counter, so its file system gets version 3. */
+int mirror_take_version(struct mirror *mi, const struct fs_backend *standby, struct msg *m);
 
 /* May the connected standby follow `source`? ERR_INVAL if not. */
 int mirror_check_source(struct mirror *mi, struct msg *m);

@@ -248,6 +248,7 @@ static int copy(struct stepping *t, enum mirror_phase phase, struct msg *m)
 {
 	struct mirror *mi = t->mirror;
 	struct kv_site *s = &mi->site;
+	uint64_t counter = 0;
 	int err = 0;
 
 	mi->step.resumed = !t->taken.source_id;
@@ -260,10 +261,12 @@ static int copy(struct stepping *t, enum mirror_phase phase, struct msg *m)
 		mirror_enter(s, phase);
 		err = kv_site_put(mi->standby, s, m);
 	}
+	if (!err) /* no key of version 3 may come before the level */
+		err = mirror_take_counter(mi, &counter, m);
 	if (!err)
 		err = copy_keys(mi, m);
 	if (!err)
-		err = kv_site_copy_meta(mi->source, mi->standby, m);
+		err = kv_site_copy_meta(mi->source, mi->standby, counter, m);
 	t->facts.copied = !err;
 	return err;
 }

@@ -277,6 +277,9 @@ static int prepare_files(struct mirror *mi, struct msg *m)
 		return err;
 	CHECK(mi->site.phase == MIRROR_IDLE);
 	fs_backend_kv(&backend, mi->standby, mi->config.env, mi->config.fibers);
+	err = mirror_take_version(mi, &backend, m);
+	if (err)
+		return err;
 	err = fs_inherit_garbage(&backend);
 	err = mirror_blame(m, err ? err : skip_inodes(mi->standby), "standby");
 	return err ? err : mirror_vouch(mi, m);

@@ -5,8 +5,12 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/fiber.h"
+#include "base/u64.h"
+#include "fs/fs.h"
+#include "kv/features.h"
 #include "kv/roster/report.h"
 #include "kv/roster/rescue.h"
+#include "kv/roster/steer.h"
 #include "kv/session.h"
 
 #define RENUMBER_NS (60 * NS_PER_S) /* for each request; a halting node flushes first */
@@ -159,18 +163,29 @@ static int notice_rescue(struct mirror *mi, struct msg *m)
 	return mirror_doubts_phase(&mi->site, &f) ? mirror_abandon(mi, m) : 0;
 }
 
-/* A node draws this number at each start. */
-static int read_boot(struct mirror *mi, uint64_t *boot, struct msg *m)
+/* Gives only the fields of the report that need no release. */
+static int ask_leader(struct mirror *mi, struct kv_client *c, struct kv_report *out, struct msg *m)
 {
 	struct buf reply = BUF_INIT;
 	struct kv_report r = {0};
-	int err = kv_site_leader_report(mi->standby, &reply, m);
+	int err = kv_site_leader_report(c, &reply, m);
 
 	if (!err)
-		err = mirror_blame(m, kv_report_decode(buf_slice(&reply), &r), "standby");
-	*boot = r.boot;
+		err = mirror_blame(m, kv_report_decode(buf_slice(&reply), &r),
+				   c == mi->standby ? "standby" : "source");
+	*out = (struct kv_report){.mark = r.mark, .boot = r.boot};
 	kv_report_release(&r);
 	buf_release(&reply);
+	return err;
+}
+
+/* A node draws this number at each start. */
+static int read_boot(struct mirror *mi, uint64_t *boot, struct msg *m)
+{
+	struct kv_report r;
+	int err = ask_leader(mi, mi->standby, &r, m);
+
+	*boot = r.boot;
 	return err;
 }
 
@@ -212,6 +227,75 @@ int mirror_take_over_as_is(struct mirror *mi, struct msg *m)
 	}
 	return err ? err : take_record(mi, m);
 }
+
+/* ---- version 3 of the file system ---- */
+
+/* Below level 8, so high a counter stems from use alone. */
+static int has_raised(struct mirror *mi, struct kv_client *c, uint64_t counter, bool *yes, struct msg *m)
+{
+	struct kv_report r = {0};
+	int err = counter < FS_COUNTER_STEP ? 0 : ask_leader(mi, c, &r, m);
+
+	*yes = kv_has(r.mark, KV_FEATURE_NEAR_STRIPES);
+	return err;
+}
+
+static int raise_level(struct mirror *mi, struct msg *m)
+{
+	struct kv_steer_route route = {mi->config.transport, mi->config.env, mi->config.endpoints,
+				       env_mono_ns(mi->config.env) + RENUMBER_NS};
+	struct kv_steer q = {KV_STEER_FINISH, .number = KV_LEVEL_NEAR_STRIPES};
+	struct buf papers = BUF_INIT;
+	int err;
+
+	memcpy(q.cluster, kv_client_layout(mi->standby)->cluster, sizeof(q.cluster));
+	err = kv_steer_call(&route, &q, &papers, m);
+	buf_release(&papers);
+	return err ? msg_wrap(m, err, "the source's file system has version 3, so the standby needs "
+				      "`paxfs upgrade --file-system`")
+		   : 0;
+}
+
+/* The last try may have ended before all nodes of the standby had the level. If they have it, the
+ * controller agrees at once, also while a node is down. */
+static int take_level(struct mirror *mi, uint64_t counter, struct msg *m)
+{
+	bool has_begun = false, is_needed = false;
+	int err = has_raised(mi, mi->standby, counter, &has_begun, m);
+
+	if (!err && !has_begun)
+		err = has_raised(mi, mi->source, counter, &is_needed, m);
+	return err || !(has_begun || is_needed) ? err : raise_level(mi, m);
+}
+
+/* After a failover, only one of the two may be raised. No number that either has shown comes again. */
+int mirror_take_counter(struct mirror *mi, uint64_t *counter, struct msg *m)
+{
+	uint64_t own = 0;
+	int err = kv_site_get_counter(mi->source, counter, m);
+
+	if (err)
+		return msg_wrap(m, err, "the source");
+	err = take_level(mi, *counter, m);
+	if (!err)
+		err = kv_site_get_counter(mi->standby, &own, m);
+	if (!err && (own < FS_COUNTER_STEP) != (*counter < FS_COUNTER_STEP))
+		*counter = FS_COUNTER_STEP + u64_max(fs_ino_shown(own), fs_ino_shown(*counter));
+	return err;
+}
+
+int mirror_take_version(struct mirror *mi, const struct fs_backend *standby, struct msg *m)
+{
+	uint64_t counter = 0;
+	bool is_needed = false;
+	int err = kv_site_get_counter(mi->standby, &counter, m);
+
+	if (!err)
+		err = has_raised(mi, mi->standby, counter, &is_needed, m);
+	return err || !is_needed ? err : fs_raise_sealed(standby, m);
+}
+
+/* ---- vouching and undoing ---- */
 
 /* The put comes first: a disk image that has its version also has all earlier writes. */
 int mirror_vouch(struct mirror *mi, struct msg *m)

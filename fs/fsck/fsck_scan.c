@@ -43,8 +43,8 @@ static void count_inode(struct ck *c, const struct fs_inode *rec)
 
 static void in_use(struct ck *c, uint64_t number)
 {
-	if (fs_ino_shown(number) > c->highest)
-		c->highest = fs_ino_shown(number);
+	if (fs_counter_of(number) > c->highest)
+		c->highest = fs_counter_of(number);
 }
 
 static int own_data(struct ck *c, fs_ino ino, const struct fs_inode *rec)

@@ -1,23 +1,5 @@
-#include "base/bytes.h"
 #include "fs/hold/fs_inherit.h"
 #include "fs/hold/hold.h"
-#include "kv/layout.h"
-
-static int read_counter(struct fs_op *op, uint64_t *counter)
-{
-	struct fs_key k;
-	int err;
-
-	fs__meta_key(&k, KV_KEY_INODES);
-	txn_get(&op->m, fs__key_slice(&k));
-	err = fs__op_read(op);
-	if (err)
-		return err;
-	if (fs__op_value(op, 0)->status || fs__op_value(op, 0)->value.len != 8)
-		return ERR_CORRUPT;
-	*counter = le64_get(fs__op_value(op, 0)->value.p);
-	return 0;
-}
 
 /* Batches from the store's last time as a source may list inodes that have their names again. */
 static int leave_to_cleaner(struct fs_op *op, uint64_t counter)
@@ -42,7 +24,7 @@ int fs_inherit_garbage(const struct fs_backend *b)
 	int err;
 
 	fs__op_begin(&op, &fs);
-	err = read_counter(&op, &counter);
+	err = fs__counter_get(&fs, &counter);
 	for (bool more = !err; more;) {
 		err = leave_to_cleaner(&op, counter);
 		more = err ? fs__op_again(&op, &err) : op.r.numbers[0] >= TXN_SCAN_ITEMS_MAX;

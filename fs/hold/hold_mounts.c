@@ -238,7 +238,7 @@ static void adopt_orphan(struct fs *fs, fs_ino ino)
 static bool is_inherited(const struct sweep *s, uint64_t number)
 {
 	for (uint32_t i = 0; i < s->dead.count; i++)
-		if (s->dead.v[i] >= (HOLD_OTHER_SITE | (volume_strip(number) & FS_COUNTER_MASK)))
+		if (s->dead.v[i] >= (HOLD_OTHER_SITE | fs_counter_of(number)))
 			return true;
 	return false;
 }

@@ -85,6 +85,17 @@ static bool is_tight(const struct fs *fs)
 	       fs->space.least / SPREAD_TIGHT_SHARE < SPREAD_HEAVY_BYTES;
 }
 
+/* A command without a session writes a file once, so it would not gain by the figures. */
+enum fs_near fs__spread_near(struct fs *fs)
+{
+	if (!fs->b.is_wide || !fs->b.is_wide(fs->b.ctx))
+		return FS_NEAR_ALL;
+	if (fs->b.session &&
+	    (!fs->space.since_ns || env_mono_ns(fs->b.env) - fs->space.since_ns > SPREAD_HEAVY_NS))
+		fs_statfs_ask(fs);
+	return fs->space.at_ns && !is_tight(fs) ? FS_NEAR_FIRST_GIB : FS_NEAR_NONE;
+}
+
 static bool is_heavy(const struct fs *fs, const struct place_load *l)
 {
 	uint64_t tight_bytes = u64_max(fs->space.least / SPREAD_TIGHT_SHARE, SPREAD_HEAVY_MIN);

@@ -40,4 +40,7 @@ void fs__lease_ahead(struct fs *fs, const struct fs_name *n);
 /* A listing of @dir has given out @d. */
 void fs__lease_listed(struct fs *fs, fs_ino dir, const struct fs_dentry *d);
 
+/* Which stripes of a new file are to be near (../README.md, "Where stripes lie"). It does not block. */
+enum fs_near fs__spread_near(struct fs *fs);
+
 #endif

@@ -9,7 +9,7 @@
 
 struct view_object *view__find(const struct fs_view *v, uint64_t number)
 {
-	uint64_t counter = fs_ino_shown(number);
+	uint64_t counter = fs_counter_of(number);
 	struct view_object *x = NULL;
 
 	HASH_FIND(hh, v->objects, &counter, sizeof(counter), x);
@@ -22,7 +22,7 @@ static struct view_object *object_get(struct fs_view *v, uint64_t number)
 
 	if (!x) {
 		x = mem_must_alloc(sizeof(*x));
-		x->counter = fs_ino_shown(number);
+		x->counter = fs_counter_of(number);
 		HASH_ADD(hh, v->objects, counter, sizeof(x->counter), x);
 	}
 	x->number = number;

@@ -30,6 +30,10 @@ struct kv_present { /* KV_PRESENT -> no body. The node keeps the last one of eac
 void kv_present_encode(struct buf *out, const struct kv_present *p);
 int kv_present_decode(struct slice in, struct kv_present *out); /* ERR_PROTO */
 
+/* With this body, `stays` says that the program speaks level 8, and `present.client` may also be the
+ * session that has last sent meta a request on the connection. */
+#define KV_VISITORS_LEVEL_8 "level 8"
+
 struct kv_visitor { /* KV_VISITORS answers a row of these: all connections but links and the caller's */
 	char address[ADDRESS_SIZE_MAX];
 	uint32_t uid;		   /* as the kernel names it; or KV_NO_UID */

@@ -358,9 +358,8 @@ int kv_site_find_latest(struct kv_client *c, bool keeps, struct kv_snap *out, st
 
 /* ---- meta's part of a step ---- */
 
-static int copy_counter(struct kv_client *source, struct kv_client *standby)
+int kv_site_get_counter(struct kv_client *c, uint64_t *counter, struct msg *m)
 {
-	const struct txn_field counter = {.width = 8};
 	struct snap_request q;
 	int err;
 
@@ -368,11 +367,22 @@ static int copy_counter(struct kv_client *source, struct kv_client *standby)
 	kv_meta_key(&q.key, KV_KEY_INODES);
 	buf_must(&q.key);
 	txn_get(&q.m, buf_slice(&q.key));
-	err = kv__exec_as(source, &q.m, 0, kv__deadline(source), &q.r);
-	if (err || q.r.reads->value.value.len != counter.width)
-		return kv__snap_request_end(&q, err ? err : ERR_CORRUPT);
-	txn_mini_reset(&q.m);
-	txn_max(&q.m, buf_slice(&q.key), counter, le64_get(q.r.reads->value.value.p));
+	err = kv__exec_as(c, &q.m, 0, kv__deadline(c), &q.r);
+	if (!err && q.r.reads->value.value.len != sizeof(*counter))
+		err = ERR_CORRUPT;
+	if (!err)
+		*counter = le64_get(q.r.reads->value.value.p);
+	return kv__site_explain(m, kv__snap_request_end(&q, err));
+}
+
+static int raise_counter(struct kv_client *standby, uint64_t counter)
+{
+	struct snap_request q;
+
+	kv__snap_request_init(&q);
+	kv_meta_key(&q.key, KV_KEY_INODES);
+	buf_must(&q.key);
+	txn_max(&q.m, buf_slice(&q.key), (struct txn_field){.width = 8}, counter);
 	return kv__snap_request_end(&q, txn_exec(&standby->executor, &q.m, &q.r));
 }
 
@@ -397,9 +407,10 @@ static int copy_volumes(struct kv_client *source, struct kv_client *standby)
 	return err;
 }
 
-int kv_site_copy_meta(struct kv_client *source, struct kv_client *standby, struct msg *m)
+int kv_site_copy_meta(struct kv_client *source, struct kv_client *standby, uint64_t counter,
+		      struct msg *m)
 {
-	int err = copy_counter(source, standby);
+	int err = raise_counter(standby, counter);
 
 	return kv__site_explain(m, err ? err : copy_volumes(source, standby));
 }

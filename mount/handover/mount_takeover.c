@@ -159,7 +159,7 @@ static int take_turn(struct mount *mt, struct mount_standby *standby)
 	err = mount__session_inherit(mt, mt->cfg->anchor->fuse_fd);
 	if (err)
 		return err;
-	if (mt->cfg->options->cache_fsync && (err = mount__answers_inherit(mt)) != 0)
+	if (mount_options_kernel_leases(mt->cfg->options) && (err = mount__answers_inherit(mt)) != 0)
 		return msg_set(mt->msg, err, "%s", err_text(err));
 	if (mt->after_crash)
 		mount__recover_survey(mt);

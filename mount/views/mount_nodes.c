@@ -64,7 +64,7 @@ uint32_t mount__generation(const struct mount *mt, uint64_t id)
 /* 0: the counter of @ino is too large. */
 static uint64_t pack(fs_ino ino)
 {
-	if (fs_ino_shown(ino) > FS_SHORT_MASK)
+	if (fs_counter_of(ino) > FS_SHORT_MASK)
 		return 0;
 	return ino >> FS_NUMBER_BITS << VOLUME_SHIFT | (ino & FS_SHORT_MASK);
 }

@@ -198,19 +198,37 @@ static void a_rescue_goes_no_further_than_level_2(void)
 }
 
 /* A command of level 2 sends no mark. Node 3 might run an older program. */
-static void unmarked_story(struct kvf *k)
+static int examine_unmarked(struct kvf *k, uint32_t level)
 {
 	struct kv_rescue_request q = {KV_RESCUE_EXAMINE, .halt.dead.has[2] = true};
 
 	CHECK_OK(kvf_init(k, 1, 3));
-	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = level}));
 	kvf_kill_all(k);
 	CHECK_OK(kvf_start(k, 1));
 	while (ask(q, false) == ERR_CLOSED)
 		; /* the connection to its last process */
 	CHECK_ERR(ask(q, false), ERR_UNSUPPORTED);
 	q.halt.dead.has[3] = true;
-	CHECK_OK(ask(q, false));
+	return ask(q, false);
+}
+
+static void unmarked_story(struct kvf *k)
+{
+	CHECK_OK(examine_unmarked(k, KV_LEVEL_FINISHED));
+}
+
+static void near_story(struct kvf *k)
+{
+	CHECK_ERR(examine_unmarked(k, KV_LEVEL_NEAR_STRIPES), ERR_UNSUPPORTED);
+}
+
+static void an_older_command_cannot_rescue_version_3(void)
+{
+	kvf_open(&f, 3, NULL);
+	f.stays_open = true;
+	kvf_run(&f, near_story);
+	kvf_close(&f);
 }
 
 static void an_older_command_needs_marked_survivors(void)
@@ -269,6 +287,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(only_the_last_run_counts),
 	CHECK_TEST(two_survivors_meet_again),
 	CHECK_TEST(a_rescue_goes_no_further_than_level_2),
+	CHECK_TEST(an_older_command_cannot_rescue_version_3),
 	CHECK_TEST(an_older_command_needs_marked_survivors),
 	CHECK_TEST(the_dead_are_refused_but_told),
 };

@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "base/u64.h"
 #include "kv/node/access/node_passes.h"
 #include "kv/node/node_internal.h"
 #include "kv/roster/access_rules.h"
@@ -58,6 +59,10 @@ static int on_visitors(struct request *x)
 		if (c == x->conn || c->peer || c->identity.role == KV_ROLE_NONE)
 			continue;
 		v.stays = !v.pass && kv_door_judge(&closed, who, &why).role != KV_ROLE_NONE;
+		if (slice_eq(x->body, slice_str(KV_VISITORS_LEVEL_8))) {
+			v.stays = c->gate.speaks_level_8;
+			v.present.client = u64_max(v.present.client, c->client);
+		}
 		snprintf(v.address, sizeof(v.address), "%s", net_conn_remote(c->net));
 		kv_visitor_encode(&x->out, &v);
 	}

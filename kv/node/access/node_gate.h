@@ -21,6 +21,7 @@
 
 struct datadir_mended;
 struct kv_caller;
+struct kv_group_request;
 struct kv_node;
 struct node_conn;
 struct node_peer;
@@ -46,7 +47,7 @@ struct node_gate {
 
 struct conn_gate {
 	enum kv_refusal why; /* a frame of it would be refused */
-	bool admitted, ended, forgotten, uses_records;
+	bool admitted, ended, forgotten, uses_records, speaks_level_8;
 	struct buf held; /* frames that wait while the node catches up */
 	struct kv_present present;
 };
@@ -69,6 +70,9 @@ struct net_guard *kv__gate_start(struct kv_node *n); /* gives the listener's gua
 uint32_t kv__gate_capacity(const struct kv_node *n, bool with_spare); /* in connections */
 void kv__gate_open(struct kv_node *n, struct node_conn *c);
 bool kv__gate_passes(struct kv_node *n, struct node_conn *c, const struct net_frame *f);
+/* True: the call is answered, because its client is too old for the store's level. */
+bool kv__gate_refuses_older(struct kv_node *n, const struct kv_caller *c,
+			    const struct kv_group_request *q);
 bool kv__gate_has_room(struct kv_node *n, struct node_conn *c); /* for an answer; else it ends @c */
 void kv__gate_follow(struct kv_node *n); /* roster or keys have changed */
 void kv__gate_tell(struct kv_node *n, struct node_conn *c, struct slice roster); /* to an intro */

@@ -321,6 +321,8 @@ static bool may_rescue(const struct kv_node *n, const struct kv_rescue_request *
 
 	if (!kv__lacks_mark(n, q->mark) || q->op == KV_RESCUE_LOOK || q->op >= KV_RESCUE_FOUND)
 		return true;
+	if (kv__has(n, KV_FEATURE_NEAR_STRIPES)) /* it could not restore the root, or the version */
+		return false;
 	for (const struct kv_roster_node *x = r->nodes; x < r->nodes + r->node_count; x++)
 		if (x->state != KV_NODE_GONE && !q->halt.dead.has[x->id] &&
 		    !is_known_as_marked(n, x->id))

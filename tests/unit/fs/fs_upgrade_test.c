@@ -67,7 +67,7 @@ FSC_CASE(two_may_raise_it_at_once)
 static void outrun(struct fsx *x, const struct txn_mini *mini)
 {
 	if (mini->mut_count > 0)
-		set_version(x, 3);
+		set_version(x, 4);
 }
 
 /* A newer program was faster: this one does not know what it would work on. */
@@ -80,14 +80,14 @@ FSC_CASE(one_raised_further_meanwhile_is_refused)
 	m->x->before = outrun;
 	CHECK_ERR(fs_open(&m->b, NULL, &fs, &msg), ERR_UNSUPPORTED);
 	m->x->before = NULL;
-	CHECK_CONTAINS(msg.text, "the file system has format version 3, this program knows 2");
-	CHECK_U64_EQ(version(m->x), 3);
+	CHECK_CONTAINS(msg.text, "the file system has format version 4, this program knows 3");
+	CHECK_U64_EQ(version(m->x), 4);
 	set_version(m->x, 2);
 }
 
 FSC_CASE(others_are_refused)
 {
-	static const uint32_t other[] = {0, 3, UINT32_MAX};
+	static const uint32_t other[] = {0, 4, UINT32_MAX};
 	struct msg msg = {""};
 	struct fs *fs;
 
@@ -96,16 +96,16 @@ FSC_CASE(others_are_refused)
 		CHECK_ERR(fs_open(&m->b, NULL, &fs, &msg), ERR_UNSUPPORTED);
 		CHECK_U64_EQ(version(m->x), other[i]);
 	}
-	set_version(m->x, 3);
+	set_version(m->x, 4);
 	CHECK_ERR(fs_open(&m->b, NULL, &fs, &msg), ERR_UNSUPPORTED);
-	CHECK_CONTAINS(msg.text, "the file system has format version 3, this program knows 2");
+	CHECK_CONTAINS(msg.text, "the file system has format version 4, this program knows 3");
 	set_version(m->x, 2);
 }
 
 /* Whatever a later version keeps there besides. */
 FSC_CASE(a_longer_record_is_another_version_not_damage)
 {
-	uint8_t b[FS_SYSTEM_SIZE + 8] = {3}, was[FS_SYSTEM_SIZE];
+	uint8_t b[FS_SYSTEM_SIZE + 8] = {4}, was[FS_SYSTEM_SIZE];
 	struct msg msg = {""};
 	struct fs_key k;
 	struct fs *fs;
@@ -114,7 +114,7 @@ FSC_CASE(a_longer_record_is_another_version_not_damage)
 	memcpy(was, fsx_find(m->x, fs__key_slice(&k))->value.data, sizeof(was));
 	fsx_put(m->x, fs__key_slice(&k), slice_of(b, sizeof(b)));
 	CHECK_ERR(fs_open(&m->b, NULL, &fs, &msg), ERR_UNSUPPORTED);
-	CHECK_CONTAINS(msg.text, "the file system has format version 3, this program knows 2");
+	CHECK_CONTAINS(msg.text, "the file system has format version 4, this program knows 3");
 	b[0] = 2;
 	fsx_put(m->x, fs__key_slice(&k), slice_of(b, sizeof(b)));
 	CHECK_ERR(fs_open(&m->b, NULL, &fs, &msg), ERR_CORRUPT);

@@ -71,6 +71,18 @@ static int ensure_root(struct cli_session *s, const struct kv_rescue *r)
 			 "run this command again", err_text(err));
 }
 
+/* The rescue may have lost the file system's version, or its counter. A standby has no version. */
+static int ensure_version(struct cli_session *s, const struct kv_rescue *r)
+{
+	struct msg m = {""};
+	int err = kv_has(r->mark, KV_FEATURE_NEAR_STRIPES) ? fs_raise_both(&s->backend, &m) : 0;
+
+	if (!err || err == ERR_READ_ONLY)
+		return CLI_OK;
+	return cli_error(cli_exit_code(err),
+			 "the store is rescued, but needs `paxfs upgrade --file-system`: %s", m.text);
+}
+
 static int decide(struct cli_session *s, const struct rescue_args *a, struct kv_rescue *r)
 {
 	struct msg m = {""};
@@ -94,6 +106,8 @@ static int decide(struct cli_session *s, const struct rescue_args *a, struct kv_
 		rc = carry_out(a, r);
 	if (rc == CLI_OK)
 		rc = ensure_root(s, r);
+	if (rc == CLI_OK)
+		rc = ensure_version(s, r);
 	if (rc != CLI_OK)
 		return rc;
 	if (a->o.json)

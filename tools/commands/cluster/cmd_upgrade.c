@@ -1,17 +1,23 @@
 /* `paxfs upgrade`: which levels the nodes speak, and the step to the next one. */
 #include <stdio.h>
 
+#include "base/err.h"
+#include "base/u64.h"
 #include "observe/recording/calls.h"
+#include "tools/commands/cluster/upgrade_fs.h"
 #include "tools/commands/commands.h"
 #include "tools/cli/sessions.h"
 #include "tools/cli/steering.h"
 #include "tools/output/table.h"
 
 static const char help[] =
-	"usage: paxfs upgrade [--check | --finish] [--without ID]\n\n"
+	"usage: paxfs upgrade [--check | --finish] [--without ID]\n"
+	"       paxfs upgrade --file-system [--check] [--without ID]\n\n"
 	"Shows which version each node and mount runs, and what holds the next level\n"
 	"back. Restart the nodes with the new program one by one. Until --finish they may\n"
 	"go back. Only admins see the mounts.\n\n"
+	"After --finish, --file-system makes writes to new large files faster. It waits\n"
+	"until no mount or command of 0.6 or older is left, and refuses those for good.\n\n"
 	"If the store is below level 5:\n"
 	"Check your data BEFORE --finish. Up to 0.4.0, a damaged disk could leave copies\n"
 	"that lack records. Until the store has compared the copies, a move or a catch-up\n"
@@ -32,7 +38,7 @@ static bool find_obstacles(const struct steering *s, struct msg *m)
 {
 	const struct kv_roster *r = &s->census->roster;
 
-	if (census_level(s->census) >= KV_LEVEL)
+	if (census_level(s->census) >= s->request.number)
 		return false;
 	for (uint32_t i = 0; i < r->node_count; i++) {
 		uint32_t id = r->nodes[i].id;
@@ -41,7 +47,7 @@ static bool find_obstacles(const struct steering *s, struct msg *m)
 
 		if (r->nodes[i].state == KV_NODE_GONE)
 			continue;
-		if (report && report->level < KV_LEVEL)
+		if (report && report->level < s->request.number)
 			msg_add(m, "%snode %u runs an older paxfs: restart it with this one", gap, id);
 		else if (!report && !is_passed_over(&s->request, id))
 			msg_add(m, "%snode %u does not answer: start it, or add --without %u", gap, id,
@@ -118,10 +124,20 @@ static int finish(struct steering *s)
 	if (rc != CLI_OK)
 		return rc;
 	/* An older controller grants the request, and stays at its own level. */
-	if (census_refresh(s->census) != 0 || census_level(s->census) < KV_LEVEL)
+	if (census_refresh(s->census) != 0 || census_level(s->census) < s->request.number)
 		return cli_error(CLI_FAILED, "not all groups confirm level %u: see `paxfs upgrade`, and "
-				 "run this command again", KV_LEVEL);
+				 "run this command again", s->request.number);
 	return CLI_OK;
+}
+
+static int run_file_system(struct steering *s)
+{
+	struct msg m = {""};
+
+	s->request.number = KV_LEVEL_NEAR_STRIPES;
+	if (census_level(s->census) < KV_LEVEL_FINISHED)
+		return cli_error(CLI_FAILED, "%s", err_text(ERR_LEVEL));
+	return find_obstacles(s, &m) ? cli_error(CLI_FAILED, "%s", m.text) : upgrade_fs(s, finish);
 }
 
 static int run(struct steering *s)
@@ -138,27 +154,31 @@ static int run(struct steering *s)
 	if (rc != CLI_OK)
 		return rc;
 	level = census_level(c);
-	if (level >= KV_LEVEL) /* nodes of this level may still run an older version */
-		msg_add(&m, s->changes ? "the upgrade is finished" : "there is no newer level");
+	if (level >= KV_LEVEL_FINISHED) /* nodes of this level may still run an older version */
+		msg_add(&m, s->changes || level < KV_LEVEL ? "the upgrade is finished"
+							   : "there is no newer level");
 	else if (ready)
 		msg_add(&m, "`paxfs upgrade --finish` %s level %u, for good",
 			kv_survey_target(&c->survey, &c->roster) == level
 				? "goes to"
 				: "has begun: run it again for",
-			KV_LEVEL);
-	for (uint32_t id = 1; level >= KV_LEVEL && id < NODES_MAX; id++)
+			KV_LEVEL_FINISHED);
+	for (uint32_t id = 1; level >= KV_LEVEL_FINISHED && id < NODES_MAX; id++)
 		if (census_is_cut_off(c, id))
 			msg_add(&m, "; node %u runs an older paxfs: restart it with this one", id);
-	if (level < KV_LEVEL)
-		msg_add(&m, ". Level %u enables %s", KV_LEVEL,
+	if (level == KV_LEVEL_FINISHED)
+		msg_add(&m, ". `paxfs upgrade --file-system` makes new large files faster, and refuses "
+			    "clients of 0.6 or older");
+	if (level < KV_LEVEL_FINISHED)
+		msg_add(&m, ". Level %u enables %s", KV_LEVEL_FINISHED,
 			kv_features_above(level, &(struct msg){0}));
 	if (!kv_has(level, KV_FEATURE_TALLY_VOTES))
 		msg_add(&m, ". Check your data first: see `paxfs upgrade --help`");
 	nodes = list_nodes(c, prints);
 	rc = steering_tell(s,
 			   json_pack("{s:i, s:i, s:b, s:o, s:o?}", "level", (int)level,
-				     "newest_level", (int)KV_LEVEL, "ready", ready, "nodes", nodes,
-				     "mounts", list_mounts(s, prints)),
+				     "newest_level", (int)u64_max(level, KV_LEVEL_FINISHED), "ready",
+				     ready, "nodes", nodes, "mounts", list_mounts(s, prints)),
 			   "level %u is in force; %s", level, m.text);
 	return s->looks && !ready ? CLI_FAILED : rc;
 }
@@ -174,14 +194,20 @@ static int take_without(const char *command, const char *value, void *to)
 
 int cmd_upgrade(int argc, char **argv)
 {
-	struct steering s = {.run = run, .request = {.op = KV_STEER_FINISH, .number = KV_LEVEL}};
+	struct steering s = {.run = run,
+			     .request = {.op = KV_STEER_FINISH, .number = KV_LEVEL_FINISHED}};
+	bool file_system = false;
 	const struct cli_option options[] = {
-		{"--check", "exit with status 1 if a node holds the next level back",
+		{"--check",
+		 "exit with status 1 if a node holds the next level back;\n"
+		 "with --file-system, also if a client does",
 		 .set = &s.looks},
 		{"--finish",
 		 "put the new level in force. Then the store has all\n"
 		 "features, and older programs refuse its directories",
 		 .set = &s.changes},
+		{"--file-system", "give the file system version 3, and the store level 8",
+		 .set = &file_system},
 		{"--without ID", "skip this dead node; or several: 2,5", .take = take_without,
 		 .to = &s.request},
 		{0}};
@@ -191,5 +217,9 @@ int cmd_upgrade(int argc, char **argv)
 		return l.status;
 	if (s.looks && s.changes)
 		return cli_usage("upgrade", "give either --check or --finish");
+	if (file_system && s.changes)
+		return cli_usage("upgrade", "run --finish first, and then --file-system");
+	if (file_system)
+		s.run = run_file_system;
 	return l.count ? cli_unexpected("upgrade", l.words[0]) : steering_run(&s);
 }

@@ -2,6 +2,7 @@
 
 #include "base/mem.h"
 #include "base/random.h"
+#include "base/u64.h"
 #include "tests/lib/check.h"
 
 #define STEPS_MAX 3000u
@@ -111,7 +112,7 @@ void sw_report(void)
 	for (struct kv_report *r = pw.reports + 1; r <= pw.reports + pw.roster.node_count; r++) {
 		r->shard_count = 0;
 		for (struct kv_group_report *g = r->groups; g < r->groups + r->group_count; g++) {
-			g->level = KV_LEVEL_SHARDS;
+			g->level = sw.disk_bytes ? KV_LEVEL : KV_LEVEL_SHARDS;
 			g->load = g->bytes = 0;
 			g->measured = true;
 			g->hot = false;
@@ -120,6 +121,10 @@ void sw_report(void)
 	}
 	for (uint32_t i = 0; i < pw.roster.shard_count; i++)
 		report_shard(i);
+	for (uint32_t id = 1; sw.disk_bytes && id <= pw.roster.node_count; id++) {
+		pw.reports[id].disk_total = sw.disk_bytes;
+		pw.reports[id].disk_free = sw.disk_bytes - u64_min(sw_held(id), sw.disk_bytes);
+	}
 }
 
 static uint64_t of_group(uint32_t group, unsigned k)
@@ -143,6 +148,16 @@ uint64_t sw_load(uint32_t group)
 uint64_t sw_bytes(uint32_t group)
 {
 	return of_group(group, 1);
+}
+
+uint64_t sw_held(uint32_t node)
+{
+	uint64_t all = 0;
+
+	for (uint32_t group = 1; group < pw.roster.group_count; group++)
+		if (kv_members_have(&pw.roster.groups[group].members, node))
+			all += sw_bytes(group);
+	return all;
 }
 
 uint32_t sw_span(uint32_t group)

@@ -16,6 +16,7 @@ struct shard_world {
 	uint32_t spot_count;
 	bool queues, stable; /* what all leaders report: calls queue; no places have changed lately */
 	uint32_t noise;	     /* percent by which each reported figure may be off */
+	uint64_t disk_bytes; /* of each node, at the newest level; 0: disks stay half empty */
 	uint64_t dice;
 	uint32_t steps[KV_STEP_KINDS]; /* so far */
 };
@@ -32,6 +33,7 @@ void sw_report(void);	     /* the nodes report anew */
 uint32_t sw_span(uint32_t group);
 uint64_t sw_load(uint32_t group); /* the true ones */
 uint64_t sw_bytes(uint32_t group);
+uint64_t sw_held(uint32_t node); /* bytes */
 
 bool sw_next(void);  /* reports, plans pw.step, and checks that it is legal */
 void sw_start(void); /* a move of a shard stays under way; all other steps end at once */

@@ -9,6 +9,7 @@
 	2u /* a node that sends or receives so many snapshots begins no other                      \
 	    */
 
+#define PLAN_LARGE	(16.0 * 1024 * PLAN_MIB) /* a replica of this size moves in minutes */
 #define PLAN_NOISE	1.5  /* 1.2 / 0.8: each measured load or size may be off by a fifth */
 #define PLAN_RELIEF_MIN 0.05 /* of a load or size: less is not worth a step */
 #define PLAN_MIB	1048576.0
@@ -86,6 +87,7 @@ struct plan {
 	struct plan_shard *shards, *shards_end;
 	uint32_t share;			   /* the mean span of the groups that do not drain */
 	double mean_load;		   /* likewise */
+	double large;			   /* bytes above which a group gives a part away */
 	double ample;			   /* a disk with this reach is not short of space */
 	struct plan_node *node[NODES_MAX]; /* by id */
 	bool silence;			   /* an active node does not answer */

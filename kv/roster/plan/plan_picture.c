@@ -13,6 +13,7 @@
 #define MARGIN_BYTES_MAX (4ull << 30)
 #define DOUBT_PART	 64u /* of a disk */
 #define DOUBT_BYTES_MAX	 (16ull << 20)
+#define LARGE_PART	 8u  /* of the mean disk */
 #define SIZE_DOUBT	 1.5 /* a group's size is rough, and grows during the copy */
 
 /* ---- nodes ---- */
@@ -262,6 +263,25 @@ void plan__tally(struct plan *p)
 	plan__tally_disks(p);
 }
 
+/* A file with near stripes grows in one group. It reaches all disks only if that gives parts away while
+ * they still have space. */
+static double large_bytes(const struct plan *p)
+{
+	uint32_t level = kv_survey_level(p->survey, p->roster, KV_LEVEL_ROSTER), active = 0, known = 0;
+	double sum = 0;
+
+	for (const struct plan_node *n = p->nodes; n < p->nodes_end; n++) {
+		uint64_t size = n->usable ? p->survey->of[n->id]->disk_total : 0;
+
+		active += n->state == KV_NODE_ACTIVE;
+		known += size > 0;
+		sum += (double)size;
+	}
+	if (known == 0 || active <= p->roster->replicas || !kv_has(level, KV_FEATURE_NEAR_STRIPES))
+		return PLAN_LARGE;
+	return sum / known / LARGE_PART < PLAN_LARGE ? sum / known / LARGE_PART : PLAN_LARGE;
+}
+
 struct plan *plan__new(const struct kv_roster *r, const struct kv_survey *s)
 {
 	struct plan *p = mem_must_alloc(sizeof(*p));
@@ -281,6 +301,7 @@ struct plan *plan__new(const struct kv_roster *r, const struct kv_survey *s)
 	}
 	for (struct plan_node *n = p->nodes; n < p->nodes_end; n++)
 		draw_vacated(p, n);
+	p->large = large_bytes(p);
 	plan__draw_map(p);
 	plan__tally(p);
 	return p;

@@ -1,12 +1,11 @@
 /* Which shards move or merge, and when a group is added. A group's span is the number of its places.
- * New subtrees and stripes are hashed over all places, so the span is its share of future work. */
+ * New subtrees and large files lie anywhere, so the span is its share of future work. */
 #include "base/check.h"
 #include "base/env.h"
 #include "kv/roster/kept.h"
 #include "kv/roster/plan/plan_internal.h"
 
-#define LARGE_BYTES  (16.0 * 1024 * PLAN_MIB) /* a replica of this size moves in minutes */
-#define MERGED_BYTES (LARGE_BYTES / 4)
+#define MERGED_SHARE 4u /* of a large group */
 #define CHEAP_BYTES  (16 * PLAN_MIB) /* so much may move for a merge */
 #define COLD_LOAD    5.0	     /* calls a second */
 
@@ -189,9 +188,10 @@ static bool evens_out(const struct relief *r, const struct plan_shard *piece, en
 	return r->to->has[by] * PLAN_NOISE <= r->from->has[by] - piece->has[by];
 }
 
-static bool stays_small(const struct plan_group *to, const struct plan_shard *piece)
+static bool stays_small(const struct plan *p, const struct plan_group *to,
+			const struct plan_shard *piece)
 {
-	return (to->has[PLAN_BYTES] + piece->has[PLAN_BYTES]) * PLAN_NOISE <= LARGE_BYTES;
+	return (to->has[PLAN_BYTES] + piece->has[PLAN_BYTES]) * PLAN_NOISE <= p->large;
 }
 
 static void consider(const struct plan *p, struct relief *r, const struct plan_shard *piece)
@@ -202,7 +202,7 @@ static void consider(const struct plan *p, struct relief *r, const struct plan_s
 	if (x < has * PLAN_RELIEF_MIN || has - x - other < has * PLAN_RELIEF_MIN ||
 	    !evens_out(r, piece, r->by))
 		return;
-	if (!r->any_size && !stays_small(r->to, piece) && !evens_out(r, piece, PLAN_BYTES))
+	if (!r->any_size && !stays_small(p, r->to, piece) && !evens_out(r, piece, PLAN_BYTES))
 		return;
 	if (r->by == PLAN_LOAD && p->mean_load - other < aim)
 		aim = p->mean_load - other;
@@ -253,16 +253,19 @@ static bool is_hot(const struct plan_group *g)
 static bool has_too_much(const struct plan *p, const struct plan_group *g, enum plan_measure by)
 {
 	if (by == PLAN_BYTES)
-		return g->has[by] > LARGE_BYTES;
+		return g->has[by] > p->large;
 	return is_hot(g) && g->has[by] > p->mean_load * (g->stable ? SKEW_BEGINS : SKEW_ENDS);
 }
 
 static bool tell_excess(const struct plan *p, const struct plan_group *g, enum plan_measure by,
 			struct kv_step *out)
 {
+	if (by == PLAN_BYTES && g->has[by] <= PLAN_LARGE)
+		return plan__because(out, "group %u holds %.0f MiB, over an eighth of a disk", g->id,
+				     g->has[by] / PLAN_MIB);
 	if (by == PLAN_BYTES)
 		return plan__because(out, "group %u holds %.1f GiB, more than %.0f", g->id,
-				     g->has[by] / 1024 / PLAN_MIB, LARGE_BYTES / 1024 / PLAN_MIB);
+				     g->has[by] / 1024 / PLAN_MIB, PLAN_LARGE / 1024 / PLAN_MIB);
 	return plan__because(out, "group %u serves %.0f calls a second, the mean is %.0f", g->id,
 			     g->has[by], p->mean_load);
 }
@@ -323,7 +326,7 @@ static bool needs_empty_group(const struct plan *p, const struct plan_group *g, 
 	struct kv_step unused;
 
 	if (by == PLAN_BYTES)
-		return has_too_much(p, g, by) && find_piece(p, &r);
+		return g->has[by] > PLAN_LARGE && find_piece(p, &r);
 	if (is_hot(g) && (groups < FEW_GROUPS || groups < count_usable(p)))
 		return find_piece(p, &r);
 	return has_too_much(p, g, by) && find_taker(p, &r, &unused);
@@ -360,7 +363,8 @@ static bool move_to_merge(const struct plan *p, const struct plan_shard *s,
 	uint32_t span = to->span + width(s);
 
 	if (from->shards <= KV_SHARDS_PER_GROUP || s->has[PLAN_BYTES] > CHEAP_BYTES ||
-	    !stays_small(to, s) || (to->has[PLAN_LOAD] + s->has[PLAN_LOAD]) * PLAN_NOISE > KV_LOAD_HOT)
+	    !stays_small(p, to, s) ||
+	    (to->has[PLAN_LOAD] + s->has[PLAN_LOAD]) * PLAN_NOISE > KV_LOAD_HOT)
 		return false;
 	if (is_short(p, from->span - width(s)) ||
 	    (span > from->span && span > p->share + piece_width(p) / 2) || !move(p, s, to, out))
@@ -373,7 +377,7 @@ static bool merge(const struct plan *p, bool may_move, struct kv_step *out)
 {
 	for (const struct plan_shard *s = p->shards; s + 1 < p->shards_end; s++) {
 		if (!is_cold(p, s) || !is_cold(p, s + 1) ||
-		    s[0].has[PLAN_BYTES] + s[1].has[PLAN_BYTES] > MERGED_BYTES)
+		    s[0].has[PLAN_BYTES] + s[1].has[PLAN_BYTES] > p->large / MERGED_SHARE)
 			continue;
 		*out = (struct kv_step){.kind = KV_STEP_MERGE,
 					.group = s->group,

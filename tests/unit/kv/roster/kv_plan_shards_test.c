@@ -173,6 +173,30 @@ static void a_large_group_fills_an_empty_one_before_another_is_made(void)
 	CHECK_TRUE(groups() <= 12);
 }
 
+static bool a_disk_is_full(void)
+{
+	for (uint32_t id = 1; id <= pw.roster.node_count; id++)
+		if (sw_held(id) >= sw.disk_bytes)
+			return true;
+	return false;
+}
+
+/* Its stripes take turns among 64 places. Three of the six disks would hold a half. */
+static void one_file_fills_small_disks(void)
+{
+	uint64_t stripes = 0;
+
+	sw_begin(6, 16);
+	sw.disk_bytes = 12 * PW_GIB;
+	sw_spread(64, 128, 64, 0, 0);
+	while (!a_disk_is_full()) {
+		sw.spots[stripes++ % 64].has[1] += PW_GIB / 16;
+		sw_settle();
+	}
+	CHECK_TRUE(stripes * PW_GIB / 16 >= 2 * sw.disk_bytes * 85 / 100);
+	CHECK_INT_EQ(groups(), 16);
+}
+
 static void one_node_only_fills_the_groups_that_an_operator_adds(void)
 {
 	sw_begin(1, 2);
@@ -295,14 +319,26 @@ static void draw_cluster(uint32_t seed)
 	sw.stable = sw_below(2);
 }
 
+/* The fullest disk gets between a tenth and three times as much free space as it holds. */
+static void shrink_disks(void)
+{
+	uint64_t most = PW_GIB;
+
+	for (uint32_t id = 1; id <= pw.roster.node_count; id++)
+		most = sw_held(id) > most ? sw_held(id) : most;
+	sw.disk_bytes = most * (11 + sw_below(30)) / 10;
+}
+
 static void random_clusters_come_to_rest(void)
 {
 	uint32_t restless = 0, most = 0;
 
-	for (uint32_t seed = 0; seed < CLUSTERS; seed++) {
+	for (uint32_t seed = 0; seed < 2 * CLUSTERS; seed++) {
 		uint32_t late = 0;
 
 		draw_cluster(seed);
+		if (seed >= CLUSTERS)
+			shrink_disks();
 		sw.noise = 20;
 		sw_settle();
 		for (uint32_t quiet = 0; quiet < QUIET_SURVEYS && late <= LATE_MAX;) {
@@ -317,7 +353,7 @@ static void random_clusters_come_to_rest(void)
 		most = late > most ? late : most;
 	}
 	printf("     noise showed a further gain in %u of %u clusters, at most %u steps\n", restless,
-	       CLUSTERS, most);
+	       2 * CLUSTERS, most);
 }
 
 static void count_step(void *ctx, const struct kv_step *step, const struct kv_members *before,
@@ -358,6 +394,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_hot_group_spreads_its_load),
 	CHECK_TEST(a_hot_place_stays),
 	CHECK_TEST(a_hot_store_gets_a_group_for_each_node),
+	CHECK_TEST(one_file_fills_small_disks),
 	CHECK_TEST(a_large_group_fills_an_empty_one_before_another_is_made),
 	CHECK_TEST(one_node_only_fills_the_groups_that_an_operator_adds),
 	CHECK_TEST(cold_neighbours_merge),

@@ -140,7 +140,9 @@ static int read_again(struct cell_device *d, const struct cell_read *r)
 		return 0;
 	logger_write_limited(&limit, 1, LOG_ERROR_, "blocks/%u is damaged at byte %u: %s",
 			     r->ref.cell / CELLS_PER_FILE, r->ref.cell % CELLS_PER_FILE * CELL_SIZE,
-			     err != 0 ? err_text(err) : "wrong checksum");
+			     err == ERR_RANGE ? "the file is too short"
+			     : err != 0	      ? err_text(err)
+					      : "wrong checksum");
 	return ERR_CORRUPT;
 }
 

@@ -22,9 +22,11 @@ struct cell_device_ops {
 	/* One thread at a time writes and syncs. It syncs a file before it writes to another. */
 	int (*write)(struct cell_device *d, uint32_t cell, const void *const *blocks,
 		     uint32_t count, struct msg *m);
-	/* Follows a write. ERR_STALE: the file was removed since, so the caller writes again. */
+	/* Follows a write, which may be that of an earlier process.
+	 * ERR_STALE: the file was removed since, so the caller writes again. */
 	int (*sync)(struct cell_device *d, uint32_t file, struct msg *m);
-	/* Without @from_disk, it may return what the cells held before their last write. */
+	/* Without @from_disk, it may return what the cells held before their last write. With
+	 * it, ERR_RANGE says that the file ends before them. */
 	int (*read)(struct cell_device *d, uint32_t cell, void *const *blocks, uint32_t count,
 		    bool from_disk);
 	void (*free)(struct cell_device *d);

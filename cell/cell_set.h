@@ -41,6 +41,10 @@ struct cell_set *cell_set_await(struct cell_store *s, const struct cell_source *
 /* Before the start: a live log record names these cells. It reads nothing. */
 struct cell_set *cell_set_restore(struct cell_store *s, const struct cell_item *items,
 				  uint32_t count);
+/* Before the start: the process that wrote these cells may have died before their sync. ERR_STALE:
+ * a write has not reached the disk. Otherwise it syncs them, and ignores those that cannot be read. */
+int cell_items_settle(struct cell_store *s, const struct cell_item *items, uint32_t count,
+		      struct msg *m);
 struct cell_set *cell_set_ref(struct cell_set *set);
 void cell_set_unref(struct cell_set *set); /* takes NULL */
 

@@ -51,6 +51,7 @@ struct wal_config {
 	uint32_t segment_size;     /* bytes, a multiple of 4096; 0 for the default (16 MiB) */
 	uint64_t size_max;         /* bytes of all segments; beyond it wal_has_room() says no */
 	bool inline_io;            /* no writer thread: wal_submit() writes and syncs (simulator) */
+	uint64_t slow_ns; /* a disk whose usual sync takes so long is slow; 0 for the default (2 ms) */
 
 	/* Called on the WRITER thread after a batch or its cells are synced: only wake the owner
 	 * there (loop_async_send), which then calls wal_synced(). With inline_io: on the caller. */
@@ -87,6 +88,20 @@ uint64_t wal_append(struct wal *w, const struct wal_record *r);
  * several batches wait, the writer joins them into one write and one sync. A batch whose segment
  * cannot be created waits: the writer tries again each second, or with inline_io at each call. */
 void wal_submit(struct wal *w);
+
+/* ---- slow disks (README.md) ---- */
+
+#define WAL_SLOW_ALWAYS 1u /* as cfg.slow_ns; with inline_io, only this makes a disk slow */
+
+bool wal_is_slow(const struct wal *w);
+/* Another record will soon follow the last one, so a slow disk waits a moment for it. */
+void wal_expect_sibling(struct wal *w);
+/* From now on, a slow disk syncs cells and records at the same time. Older programs would take the
+ * torn cells of such a batch for damage. */
+void wal_allow_overlap(struct wal *w);
+/* Is the last batch such a one? A start could then not tell damage of its cells from a torn write. */
+bool wal_wants_confirm(const struct wal *w);
+void wal_confirm(struct wal *w); /* appends and submits a batch that proves all before it */
 
 /* Number of this start of the log: higher than those of all starts before, and on disk. (A log that was
  * put back to an old copy counts from there.) */

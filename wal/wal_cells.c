@@ -52,25 +52,49 @@ static uint32_t head_length(struct slice stored)
 	return le32_get(stored.p + stored.len - TRAILER_SIZE);
 }
 
-int wal__cells_restore(struct wal *w, struct wal_record *r)
+/* Returns how many there are; 0: the payload is malformed. */
+static uint32_t parse_items(struct slice s, struct cell_item items[CELL_SET_MAX])
 {
-	struct slice s = r->payload;
 	uint32_t count = s.len >= TRAILER_SIZE ? le32_get(s.p + s.len - 4) : 0;
 	size_t listed = TRAILER_SIZE + (size_t)count * ITEM_SIZE;
-	struct cell_item items[CELL_SET_MAX];
 	uint64_t end = 0;
 
-	if (r->type != WAL_ENTRY || count == 0 || count > CELL_SET_MAX || listed > s.len)
-		return ERR_CORRUPT;
+	if (count == 0 || count > CELL_SET_MAX || listed > s.len)
+		return 0;
 	for (size_t i = 0; i < count; i++) {
 		const uint8_t *p = s.p + s.len - listed + i * ITEM_SIZE;
 
 		items[i] = (struct cell_item){le32_get(p), {le32_get(p + 4), le32_get(p + 8)}};
 		if (items[i].offset < end)
-			return ERR_CORRUPT;
+			return 0;
 		end = (uint64_t)items[i].offset + CELL_SIZE;
 	}
-	if (head_length(s) + end > s.len - listed + (size_t)count * CELL_SIZE)
+	return head_length(s) + end > s.len - listed + (size_t)count * CELL_SIZE ? 0 : count;
+}
+
+int wal__cells_settle(struct wal *w, struct slice stored, struct msg *m)
+{
+	struct cell_item items[CELL_SET_MAX];
+	uint32_t count = parse_items(stored, items);
+
+	return w->cells != NULL ? cell_items_settle(w->cells, items, count, m) : 0;
+}
+
+void wal__cells_pin_torn(struct wal *w, struct slice stored)
+{
+	struct cell_item items[CELL_SET_MAX];
+	uint32_t count = parse_items(stored, items);
+
+	cell_set_unref(w->torn);
+	w->torn = cell_set_restore(w->cells, items, count);
+}
+
+int wal__cells_restore(struct wal *w, struct wal_record *r)
+{
+	struct cell_item items[CELL_SET_MAX];
+	uint32_t count = r->type == WAL_ENTRY ? parse_items(r->payload, items) : 0;
+
+	if (count == 0)
 		return ERR_CORRUPT;
 	if (w->cells == NULL)
 		return ERR_UNSUPPORTED;
@@ -124,6 +148,10 @@ void wal__cells_unpin(struct wal *w, uint64_t batch)
 {
 	struct wal_ended *e;
 
+	if (w->torn != NULL && batch >= w->number_first) {
+		cell_set_unref(w->torn);
+		w->torn = NULL;
+	}
 	while ((e = STAILQ_FIRST(&w->ended)) != NULL && e->batch <= batch) {
 		STAILQ_REMOVE_HEAD(&w->ended, link);
 		cell_set_unref(e->set);

@@ -56,6 +56,12 @@ static uint32_t record_crc(const uint8_t *at, uint32_t salt)
 		      (size_t)WAL_RECORD_HEADER - R_LENGTH + wal__record_length(at));
 }
 
+void wal__record_mark_early(uint8_t *at)
+{
+	if ((at[R_FLAGS] & WAL_FLAG_CELLS) != 0)
+		at[R_FLAGS] |= WAL_FLAG_EARLY;
+}
+
 void wal__record_finish(uint8_t *at, uint32_t salt, bool last)
 {
 	if (last)

@@ -25,6 +25,7 @@
 
 #define WAL_FLAG_LAST 1u /* last record of its batch */
 #define WAL_FLAG_CELLS 2u /* an ENTRY whose blocks lie in cells */
+#define WAL_FLAG_EARLY 4u /* ... and it may have reached the disk before them */
 
 #define WAL_START_ITEM	 12u /* u32 file number, u64 generation */
 #define WAL_SEAL_PAYLOAD 16u
@@ -57,6 +58,7 @@ static inline uint32_t wal__record_size(uint32_t len)
 /* Writes wal__record_size() bytes: all but the CRC, which wal__record_finish() adds. */
 void wal__record_put(uint8_t *at, const struct wal_frame *f);
 void wal__record_finish(uint8_t *at, uint32_t salt, bool last);
+void wal__record_mark_early(uint8_t *at); /* if it has cells; before wal__record_finish() */
 uint32_t wal__record_length(const uint8_t *at); /* payload length of a record put before */
 
 /* The bytes of a segment as they were read. */

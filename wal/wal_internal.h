@@ -84,8 +84,9 @@ struct wal_unit {
 	uint32_t used;		  /* bytes of records */
 	uint32_t len;		  /* bytes; up to a multiple of the block once closed */
 	size_t start;		  /* in the buffer */
-	size_t first_set, set_count; /* of the fill: written and synced before the unit */
+	size_t first_set, set_count; /* of the fill: on disk before the unit counts */
 	uint32_t cells;		     /* of these sets */
+	bool is_ordered;	     /* it must not be written before its cells are on disk */
 };
 
 /* Units that wait, or are being written. */
@@ -123,6 +124,9 @@ struct wal {
 	uint64_t cause; /* batch of the record that is being indexed */
 	uint64_t live_bytes, live_cells;
 	STAILQ_HEAD(, wal_ended) ended;	       /* by batch */
+	/* Of the record at which the start has cut the log; or NULL. Until the SEAL is on disk, the
+	 * next start must find these cells as torn as they are. */
+	struct cell_set *torn;
 	uint64_t free_bytes, free_bytes_at_ns; /* of the device, as of then */
 	uint64_t number_first;	/* of this run: constant after recovery, as is ... */
 	uint64_t number_found;	/* ... the last batch that recovery saw on disk */
@@ -151,6 +155,7 @@ struct wal {
 	bool submitted, writing;
 	bool stalled; /* `flight` waits for space, or for a segment that cannot be created */
 	bool writer_waits;
+	bool expects_sibling; /* of a record in `fill` */
 	bool stop, stop_helper;
 	struct wal_jobs jobs;
 	enum wal_load load;
@@ -160,6 +165,10 @@ struct wal {
 	size_t flight_written; /* units; the writer's */
 	_Atomic uint64_t synced;
 	_Atomic uint64_t write_since_ns; /* 0: no write in progress */
+	_Atomic uint64_t usual_ns;	 /* of a batch's write; near the median */
+	_Atomic uint64_t early_batch;	 /* the last one that was written beside its cells */
+	_Atomic bool may_overlap;
+	uint64_t slow_ns;
 	bool threads;
 	pthread_t writer, helper;
 };
@@ -185,6 +194,9 @@ uint64_t wal__append_stored(struct wal *w, const struct wal_record *r);
 /* wal_cells.c. Owner. */
 void wal__cells_split(const struct wal_record *r,
 		      struct buf *tail);		     /* the stored form of its tail */
+/* As cell_items_settle, for a record's payload. It ignores a malformed one. */
+int wal__cells_settle(struct wal *w, struct slice stored, struct msg *m);
+void wal__cells_pin_torn(struct wal *w, struct slice stored); /* after ERR_STALE from that */
 int wal__cells_restore(struct wal *w, struct wal_record *r); /* a live one; sets r->cells */
 void wal__cells_count(struct wal *w, struct cell_set *set, bool live);
 void wal__cells_unpin(struct wal *w, uint64_t batch); /* of records that ended up to there */

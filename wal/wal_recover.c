@@ -214,16 +214,63 @@ static int judge_end(const struct recovery *r, const struct found *f, const stru
 	return 0;
 }
 
+/* A start that has cut a batch in the middle calls it synced, too. */
+static bool is_proven(struct recovery *r, const struct found *f, const struct wal_scan *scan,
+		      bool begins_batch)
+{
+	if (scan->batch > r->proven && (f->header.generation < r->newest || wal__scan_has_later(scan)))
+		r->proven = scan->batch;
+	return scan->batch <= r->proven || (begins_batch && scan->batch <= r->synced_min);
+}
+
+/* ERR_STALE: the batch is torn, because the cells of this record have not reached the disk. */
+static int settle_early(struct recovery *r, const struct wal_frame *frame)
+{
+	struct wal *w = r->w;
+	int err = wal__cells_settle(w, frame->payload, r->m);
+
+	r->is_early = true;
+	if (err != ERR_STALE)
+		return err;
+	if (w->applied != NULL && w->applied(w->ctx, frame->group) >= frame->slot)
+		return 0; /* nothing needs these cells, and they may be damaged rather than torn */
+	wal__cells_pin_torn(w, frame->payload);
+	return err;
+}
+
+static int note_records(struct recovery *r, const struct found *f, struct wal_scan *scan,
+			enum wal_scan_result *result)
+{
+	for (;;) {
+		struct wal_scan before = *scan;
+		struct wal_frame frame;
+		uint32_t at;
+		int err = 0;
+
+		*result = wal__scan_next(scan, &frame, &at);
+		if (*result != WAL_SCAN_RECORD)
+			return 0;
+		if ((frame.flags & WAL_FLAG_EARLY) != 0 && !is_proven(r, f, scan, !before.inside))
+			err = settle_early(r, &frame);
+		if (err == ERR_STALE) {
+			*scan = before;
+			scan->torn = true;
+			*result = WAL_SCAN_CUT;
+		}
+		if (err != 0)
+			return err == ERR_STALE ? 0 : err;
+		frame_note(r, f, &frame, at);
+	}
+}
+
 static int scan_records(struct recovery *r, struct found *f, struct wal_scan *scan,
 			enum wal_scan_result *result)
 {
 	for (;;) {
-		struct wal_frame frame;
-		uint32_t at;
-		int err;
+		int err = note_records(r, f, scan, result);
 
-		while ((*result = wal__scan_next(scan, &frame, &at)) == WAL_SCAN_RECORD)
-			frame_note(r, f, &frame, at);
+		if (err != 0)
+			return err;
 		f->begun = f->begun || scan->batch != 0;
 		err = judge_end(r, f, scan, *result);
 		if (err == 0 || wal__tolerate(r, f->segment, err) != 0)
@@ -291,13 +338,14 @@ static uint64_t expected_batch(const struct recovery *r, const struct found *f)
 
 static int scan_all(struct recovery *r)
 {
+	for (uint32_t i = 0; i < r->count; i++)
+		r->synced_min = wal__max(r->synced_min, r->found[i].header.synced);
 	for (uint32_t i = 0; i < r->count; i++) {
 		struct found *f = r->order[i];
 		int err;
 
 		if (f->header.generation == 0)
 			continue;
-		r->synced_min = wal__max(r->synced_min, f->header.synced);
 		require(r, f->header.active_number, f->header.active_generation);
 		err = scan_one(r, f, expected_batch(r, f));
 		if (err != 0)
@@ -520,6 +568,7 @@ static void go_on_behind(struct recovery *r, const struct found *tail)
 	w->number_first = r->count > 0 ? used + WAL_NUMBER_JUMP : 1;
 	w->number_next = w->number_first;
 	atomic_store(&w->synced, w->number_first - 1);
+	w->early_batch = r->is_early ? w->number_first - 1 : 0;
 	if (tail == NULL)
 		return;
 	if (tail->torn)

@@ -33,6 +33,8 @@ struct recovery {
 	uint32_t bad[WAL_BAD_READS_MAX], bad_count; /* its unreadable pages, ascending */
 	bool has_ended; /* an earlier segment was begun and not sealed */
 	uint64_t batch_last;
+	bool is_early;	 /* the last batch may have been written beside its cells */
+	uint64_t proven; /* batches up to this one were synced, with their cells */
 	uint64_t synced_min; /* a batch that was on disk for certain */
 	uint32_t lost;	     /* file number beyond all, of which something on disk tells; 0: none */
 	struct msg *m;

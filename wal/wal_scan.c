@@ -102,6 +102,9 @@ enum wal_scan_result wal__scan_next(struct wal_scan *s, struct wal_frame *out, u
 		return stopped(s);
 	if (f.type == WAL_SEAL)
 		return seal_at(s, s->pos, s->pos, f.batch) ? WAL_SCAN_SEALED : stopped(s);
+	/* A start has cut the log before this record, because its cells were torn. */
+	if ((f.flags & WAL_FLAG_EARLY) != 0 && seal_at(s, block_up(s, s->pos), s->pos, later_batch(s)))
+		return WAL_SCAN_SEALED;
 	*at = s->pos;
 	*out = f;
 	s->batch = f.batch;
@@ -111,6 +114,13 @@ enum wal_scan_result wal__scan_next(struct wal_scan *s, struct wal_frame *out, u
 	if (!s->inside)
 		s->pos = block_up(s, s->pos);
 	return WAL_SCAN_RECORD;
+}
+
+bool wal__scan_has_later(const struct wal_scan *s)
+{
+	struct wal_scan ahead = *s;
+
+	return search(&ahead, s->batch + 1);
 }
 
 static bool find_behind(struct wal_scan *s, uint64_t batch_min, struct wal_frame *out)

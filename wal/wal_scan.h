@@ -36,4 +36,7 @@ enum wal_scan_result wal__scan_next(struct wal_scan *s, struct wal_frame *out, u
  * cut. */
 bool wal__scan_skip(struct wal_scan *s, bool only_synced);
 
+/* Is there a record of a later batch than the last record's? Then that one's batch was synced. */
+bool wal__scan_has_later(const struct wal_scan *s);
+
 #endif

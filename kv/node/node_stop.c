@@ -62,6 +62,7 @@ static void close_all(struct kv_node *n)
 	env_timer_cancel(n->env, &n->gate.catch_up);
 	env_timer_cancel(n->env, &n->repair.timer);
 	env_timer_cancel(n->env, &n->space_timer);
+	env_timer_cancel(n->env, &n->log_idle);
 	env_timer_cancel(n->env, &n->clock.timer);
 	if (n->apply.worker)
 		kv__apply_stop(n);

@@ -13,6 +13,7 @@ void kv_replica_set_shares(struct kv_replica *r, const struct kv_replica_shares 
 {
 	paxos_set_retention(r->paxos, s->retain_bytes, s->for_learners);
 	r->grants_max = s->grants_max;
+	r->grant_pool = s->grant_pool;
 }
 
 void kv_replica_slow(struct kv_replica *r, size_t bytes)

@@ -116,6 +116,7 @@ struct kv_replica {
 	STAILQ_HEAD(, admin_wait) admins;
 	uint64_t proposed; /* highest slot proposed by this reign */
 	uint64_t hold_until_ns; /* the queue only winds up, and waits for company; else 0 */
+	bool holds_idly;	/* ... and none of its commands frees a lock */
 	uint64_t contended_until_ns;
 	bool pinned; /* the group has a part of a snapshot */
 	uint64_t imported, prepared_bytes, starved_ns; /* see struct kv_replica_load */
@@ -141,6 +142,7 @@ struct kv_replica {
 	/* leases: replica_lease.c */
 	struct kv_lessor *lessor; /* while leading */
 	uint64_t grants_max, quiet_until_ns;
+	struct kv_grant_pool *grant_pool; /* borrowed; may be NULL */
 	struct kv_lessor_totals lease_totals;
 
 	/* apply */

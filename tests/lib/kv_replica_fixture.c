@@ -57,6 +57,13 @@ static bool log_busy(void *ctx)
 	return m->busy;
 }
 
+static bool log_slow(void *ctx)
+{
+	const struct krf_member *m = ctx;
+
+	return m->slow;
+}
+
 static int admit(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes)
 {
 	struct krf_member *m = ctx;
@@ -183,6 +190,7 @@ static void snapshot(void *ctx, struct kv_replica *r, uint32_t from_node)
 static const struct kv_replica_io io = {
 	.log_append = log_append,
 	.log_busy = log_busy,
+	.log_slow = log_slow,
 	.admit = admit,
 	.log_can_take = log_can_take,
 	.log_read = log_read,

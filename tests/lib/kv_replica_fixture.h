@@ -55,7 +55,7 @@ struct krf_member {
 
 	STAILQ_HEAD(, krf_record) log;
 	uint64_t batch, synced;
-	bool hold_log, busy, full, damaged; /* of the log */
+	bool hold_log, busy, slow, full, damaged; /* of the log */
 	uint64_t admitted; /* bytes */
 	uint64_t writable; /* bytes in the accounts, if `spent` */
 	bool spent; /* as a leader, it has used up its part of the accounts */

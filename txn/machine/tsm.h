@@ -104,9 +104,12 @@ uint32_t tsm_read_place(struct slice part);
 
 /* Is it a request of several parts (to be shown to tsm_request_proposed)? */
 bool tsm_request_several(struct slice command);
+/* Does another group log a command of the same transaction at about the same time? */
+bool tsm_command_has_sibling(struct slice command);
 
 /* Does it only wind up decided transactions (OUTCOME, END, FORGET)? Their clients do not wait for it. */
 bool tsm_command_winds_up(struct slice command);
+bool tsm_command_only_forgets(struct slice command); /* END and FORGET: they free no lock */
 
 /* Calls @fn with the mutations that @command, of any kind, may bring to this group, if it has any. They
  * are borrowed for the call. FREEZE counts as a write of all keys. */

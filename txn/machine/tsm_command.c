@@ -586,11 +586,21 @@ bool tsm_request_several(struct slice command)
 	       txn__command_decode(command, &c) == 0 && c.part_count > 1;
 }
 
-bool tsm_command_winds_up(struct slice command)
+bool tsm_command_has_sibling(struct slice command)
+{
+	return txn__command_kind(command) == CMD_PREPARE || tsm_request_several(command);
+}
+
+bool tsm_command_only_forgets(struct slice command)
 {
 	enum command_kind kind = (enum command_kind)txn__command_kind(command);
 
-	return kind == CMD_OUTCOME || kind == CMD_END || kind == CMD_FORGET;
+	return kind == CMD_END || kind == CMD_FORGET;
+}
+
+bool tsm_command_winds_up(struct slice command)
+{
+	return txn__command_kind(command) == CMD_OUTCOME || tsm_command_only_forgets(command);
 }
 
 void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx)

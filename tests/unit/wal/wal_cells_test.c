@@ -1,6 +1,8 @@
 /* Entries with cells: random use against a model of log and engine, with a power cut at every step
  * of both devices. WAL_CRASH_RUNS=n runs more stories. */
+#include <semaphore.h>
 #include <stdlib.h>
+#include <time.h>
 
 #include "base/bytes.h"
 #include "base/err.h"
@@ -11,6 +13,7 @@
 #include "tests/lib/cell_fault.h"
 #include "tests/lib/check.h"
 #include "tests/lib/wal_fault.h"
+#include "tests/lib/wrap.h"
 #include "wal/wal.h"
 
 #define GROUPS	   3u /* the last one is never cut, so its records get moved */
@@ -48,6 +51,10 @@ static struct world {
 	struct cell_offer *offer;
 	uint64_t logged, damaged; /* in the last replay: cells without a key; records */
 } w;
+
+static bool is_slow;	       /* records are written beside their cells */
+static bool has_large_batches; /* of three entries; else each entry has its own */
+static uint32_t block;	       /* of the log's disk; 0: a sector */
 
 static uint64_t below(uint64_t n)
 {
@@ -127,8 +134,9 @@ static void start(void)
 {
 	struct cell_config cells = {.device = &w.disk->device, .step_cells = 8, .inline_io = true};
 	struct wal_config cfg = {.device = wal_fault_device(w.log),
-				 .segment_size = 20 * 1024,
+				 .segment_size = has_large_batches ? 96 * 1024 : 20 * 1024,
 				 .size_max = 8 * CELL_SIZE,
+				 .slow_ns = is_slow ? WAL_SLOW_ALWAYS : 0,
 				 .inline_io = true};
 
 	CHECK_OK(cell_store_open(&cells, &w.cells, NULL));
@@ -139,9 +147,11 @@ static void start(void)
 	cfg.cells = w.cells;
 	w.logged = w.damaged = 0;
 	CHECK_OK(wal_open(&cfg, replay, NULL, &w.wal, NULL));
+	wal_allow_overlap(w.wal);
 	CHECK_OK(cell_store_start(w.cells, NULL));
 	cell_store_tend(w.cells, UINT64_MAX, CELL_TRIM_NONE);
-	CHECK_U64_EQ(stats().logged, w.logged);
+	if (!wal_wants_confirm(w.wal) || stats().logged != w.logged + BLOCKS) /* of a torn record */
+		CHECK_U64_EQ(stats().logged, w.logged);
 	CHECK_U64_EQ(stats().logged + stats().owned + stats().free, w.disk->backed);
 	for (uint32_t g = 0; g < GROUPS; g++) {
 		for (struct slot *s = w.slots[g] + w.mark[g]; s <= w.slots[g] + w.last[g]; s++) {
@@ -160,7 +170,7 @@ static void end_offer(void)
 	w.offered = NULL;
 }
 
-static void cut_power(void)
+static void kill_process(void)
 {
 	wal_fault_cut(w.log);
 	end_offer();
@@ -168,10 +178,15 @@ static void cut_power(void)
 	wal_close(w.wal);
 	CHECK_U64_EQ(stats().logged, 0);
 	cell_store_close(w.cells);
-	cell_fault_tear(w.disk);
 	wal_fault_reboot(w.log);
 	w.disk->dead = w.full = false;
 	w.cut_at = 0;
+}
+
+static void cut_power(void)
+{
+	kill_process();
+	cell_fault_tear(w.disk);
 }
 
 static void begin(uint64_t seed, uint64_t tears)
@@ -179,6 +194,8 @@ static void begin(uint64_t seed, uint64_t tears)
 	w = (struct world){
 		.log = wal_fault_new(tears), .disk = cell_fault_new(tears), .dice = seed};
 	w.disk->step = on_step;
+	if (block)
+		wal_fault_block(w.log, block);
 	logger_set_level(LOG_ERROR_ + 1);
 	start();
 }
@@ -314,6 +331,8 @@ static bool story(uint64_t seed, bool of_log, uint64_t step)
 	end_offer();
 	for (uint32_t g = 0; g < GROUPS; g++)
 		cut_log(g);
+	if (wal_wants_confirm(w.wal))
+		wal_confirm(w.wal);
 	submit();
 	CHECK_U64_EQ(stats().logged, 0);
 	end();
@@ -380,8 +399,219 @@ static void a_rotten_cell_fails_only_its_entry(void)
 	end();
 }
 
+/* ---- slow disks ---- */
+
+static void on_a_slow_disk(void)
+{
+	is_slow = has_large_batches = true;
+}
+
+static void on_a_fast_disk(void)
+{
+	is_slow = has_large_batches = false;
+	block = 0;
+}
+
+#define SLOW(fn) CHECK_TEST_WITH(on_a_slow_disk, on_a_fast_disk, fn)
+
+static void a_power_cut_at_every_step_of_a_slow_disk(void)
+{
+	a_power_cut_at_every_step();
+	has_large_batches = false;
+	a_power_cut_at_every_step();
+}
+
+/* The first batch of a segment is followed by an inventory. */
+static void begin_with_a_batch(uint64_t tears)
+{
+	begin(1, tears);
+	wal_append(w.wal, &(struct wal_record){.type = WAL_PROMISE, .ballot = 1});
+	submit();
+}
+
+static void write_cell(uint32_t cell, const void *bytes, bool syncs)
+{
+	CHECK_OK(w.disk->device.ops->write(&w.disk->device, cell, &bytes, 1, NULL));
+	if (syncs)
+		CHECK_OK(w.disk->device.ops->sync(&w.disk->device, 0, NULL));
+}
+
+static uint64_t batches_at_the_cells;
+
+static int note_batches(void *ctx, enum cell_step step, uint32_t count)
+{
+	if (step == CELL_STEP_WRITE && !batches_at_the_cells)
+		batches_at_the_cells = wal_fault_steps(w.log);
+	return on_step(ctx, step, count);
+}
+
+static void records_do_not_wait_for_their_cells(void)
+{
+	begin_with_a_batch(1);
+	w.disk->step = note_batches;
+	append(0, false);
+	submit();
+	CHECK_U64_EQ(batches_at_the_cells, wal_fault_steps(w.log));
+	CHECK_TRUE(wal_wants_confirm(w.wal));
+	end();
+}
+
+/* No start checks the cells of a sealed segment. A SEAL shares a batch with the entry before it. */
+static void a_seal_waits_for_the_cells_of_its_batch(void)
+{
+	bool has_waited = false;
+
+	begin_with_a_batch(1);
+	w.disk->step = note_batches;
+	for (unsigned i = 0; i < SLOTS / 2 && !has_waited; i++) {
+		uint64_t before = wal_fault_steps(w.log);
+
+		for (uint32_t group = 0; group < GROUPS; group++) {
+			cell_store_tend(w.cells, UINT64_MAX, CELL_TRIM_NONE);
+			append(group, false);
+		}
+		batches_at_the_cells = 0;
+		submit();
+		has_waited = batches_at_the_cells == before;
+	}
+	CHECK_TRUE(has_waited);
+	end();
+}
+
+/* The SEAL of the first start lies behind the small record, which stays whole. */
+static void a_cut_holds_at_the_next_start(void)
+{
+	block = 4096;
+	begin_with_a_batch(1);
+	append(0, false);
+	append(1, false);
+	wal_submit(w.wal);
+	cell_fault_bytes(w.disk, BLOCKS)[0] ^= 1;
+	for (unsigned starts = 0; starts < 3; starts++) {
+		(void)live(0);
+		CHECK_OK(read_slot(0, 1));
+		CHECK_ERR(read_slot(1, 1), ERR_NOT_FOUND);
+		CHECK_U64_EQ(stats().logged, w.logged + (starts < 2 ? BLOCKS : 0));
+		CHECK_U64_EQ(wal_wants_confirm(w.wal), starts < 2);
+		if (starts == 0)
+			continue; /* it dies before its SEAL */
+		wal_confirm(w.wal);
+	}
+	end();
+}
+
+static void a_start_syncs_the_cells_of_a_killed_process(void)
+{
+	static uint8_t right[CELL_SIZE], old[CELL_SIZE] = {1, 2, 3};
+
+	for (uint64_t tears = 0; tears < 8; tears++) {
+		begin_with_a_batch(tears);
+		append(0, false);
+		submit();
+		kill_process();
+		memcpy(right, cell_fault_bytes(w.disk, 0), CELL_SIZE);
+		write_cell(0, old, true);
+		write_cell(0, right, false);
+		start();
+		(void)live(0);
+		CHECK_OK(read_slot(0, 1));
+		end();
+	}
+}
+
+/* Its cells are free at once, and the next batch writes them before its own records. */
+static void a_record_that_dies_in_its_batch_tears_nothing(void)
+{
+	static const uint8_t other[CELL_SIZE] = {1};
+
+	for (int by_mark = 0; by_mark <= 1; by_mark++) {
+		begin_with_a_batch(1);
+		append(0, false);
+		if (by_mark)
+			cut_log(0);
+		else
+			append(0, true);
+		append(1, false);
+		submit();
+		write_cell(0, other, true);
+		(void)live(0);
+		CHECK_OK(read_slot(1, 1));
+		end();
+	}
+}
+
+static void damage_of_a_confirmed_batch_is_no_torn_write(void)
+{
+	begin_with_a_batch(1);
+	append(0, false);
+	submit();
+	wal_confirm(w.wal);
+	CHECK_FALSE(wal_wants_confirm(w.wal));
+	cell_fault_bytes(w.disk, 0)[0] ^= 1;
+	cut_power();
+	start();
+	CHECK_ERR(read_slot(0, 1), ERR_IO);
+	end();
+}
+
+/* The first start has written a header that calls the batch synced. */
+static void damage_after_a_start_fails_only_its_entry(void)
+{
+	begin_with_a_batch(1);
+	append(0, false);
+	submit();
+	append(0, false);
+	submit();
+	(void)live(0);
+	cell_fault_bytes(w.disk, BLOCKS)[0] ^= 1;
+	cut_power();
+	start();
+	CHECK_ERR(read_slot(0, 2), ERR_IO);
+	end();
+}
+
+static sem_t lingers, may_go_on;
+
+WRAP(int, nanosleep, const struct timespec *span UNUSED, struct timespec *left UNUSED)
+{
+	sem_post(&lingers);
+	return sem_wait(&may_go_on);
+}
+
+static void siblings_share_a_sync(void)
+{
+	struct wal_fault *log = wal_fault_new(1);
+	struct wal_config cfg = {.device = wal_fault_device(log), .segment_size = 20 * 1024};
+	struct wal_record r = {.type = WAL_ENTRY, .ballot = 1, .slot = 1};
+	struct timespec until = {.tv_sec = time(NULL) + 60};
+	struct wal *wal;
+	uint64_t batch;
+
+	CHECK_TRUE(sem_init(&lingers, 0, 0) == 0 && sem_init(&may_go_on, 0, 0) == 0);
+	CHECK_OK(wal_open(&cfg, replay, NULL, &wal, NULL));
+	batch = wal_append(wal, &r);
+	wal_expect_sibling(wal);
+	wal_submit(wal);
+	CHECK_INT_EQ(sem_timedwait(&lingers, &until), 0);
+	r.group = 1;
+	CHECK_U64_EQ(wal_append(wal, &r), batch);
+	sem_post(&may_go_on);
+	wal_close(wal);
+	CHECK_INT_EQ(sem_trywait(&lingers), -1);
+	wal_fault_free(log);
+}
+
 static const struct check_test tests[] = {
 	CHECK_TEST(a_power_cut_at_every_step),
+	SLOW(a_power_cut_at_every_step_of_a_slow_disk),
+	SLOW(records_do_not_wait_for_their_cells),
+	SLOW(a_seal_waits_for_the_cells_of_its_batch),
+	SLOW(a_cut_holds_at_the_next_start),
+	SLOW(a_start_syncs_the_cells_of_a_killed_process),
+	SLOW(a_record_that_dies_in_its_batch_tears_nothing),
+	SLOW(damage_of_a_confirmed_batch_is_no_torn_write),
+	SLOW(damage_after_a_start_fails_only_its_entry),
+	CHECK_TEST(siblings_share_a_sync),
 	CHECK_TEST(a_moved_record_keeps_its_cells),
 	CHECK_TEST(cells_count_towards_the_budget),
 	CHECK_TEST(a_rotten_cell_fails_only_its_entry),

@@ -130,6 +130,38 @@ static void a_read_ends_the_wait_and_the_next_ones(void)
 	CHECK_U64_EQ(entries(), before);
 }
 
+/* The FORGET is due just after a read has waited. Returns the entries before it. */
+static uint64_t forget_under_contention(void)
+{
+	uint64_t before;
+
+	(void)prepare();
+	commit();
+	(void)krf_get(&f, 1, "a");
+	krf_settle(&f);
+	before = entries();
+	tell((struct message){.kind = MSG_END});
+	krf_pass(&f, TSM_LAZY_NS);
+	krf_pass(&f, KV_WIND_UP_NS);
+	return before;
+}
+
+static void on_a_slow_disk_forget_needs_no_entry_of_its_own(void)
+{
+	uint64_t before = forget_under_contention();
+
+	CHECK_U64_EQ(entries(), before + 1);
+	f.members[1].slow = true;
+	before = forget_under_contention();
+	CHECK_U64_EQ(entries(), before);
+	krf_pass(&f, KV_FORGET_NS);
+	CHECK_U64_EQ(entries(), before + 1);
+	before = forget_under_contention();
+	CHECK_U64_EQ(prepare(), before + 1);
+	krf_pass(&f, KV_FORGET_NS);
+	CHECK_U64_EQ(entries(), before + 1);
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 
 /* Applies the calls so far. Returns a reference to their entry. */
@@ -205,6 +237,7 @@ static const struct check_test tests[] = {
 	T(it_shares_the_entry_of_the_next_command),
 	T(a_command_in_line_ends_the_wait),
 	T(a_read_ends_the_wait_and_the_next_ones),
+	T(on_a_slow_disk_forget_needs_no_entry_of_its_own),
 	T(a_large_request_waits_in_the_memory_of_its_entry),
 	T(coordinators_share_an_entry_within_a_bound),
 };

@@ -20,7 +20,7 @@ SIM_WRAP := wal__damaged kv_roster_add_group engine_space space_plan space_settl
 	kv_scrubber_vote kv_scrubber_tick kv__session_end tsm_config_default tsm_page_decode \
 	kv_client_bury kv_client_claims kv_client_forget kv_client_resume_leases kv__defer_expires hold__need_space hold__reap_claimed \
 	txn_overlay_step cell_claim engine_move_block cell_offer_new cell_flush_end claim__fetch_ahead claim__await \
-	cell_store_open cell_origin_of cell_put cell__note_set \
+	wal_open cell_items_settle fs_raise_both cell_store_open cell_origin_of cell_put cell__note_set \
 	cell_read engine_mend_take engine_chunk_blocks tsm_command_imports engine__staged_put engine__swap \
 	kv__roster_offer txn__store_put_tail engine_put_joined nanosleep kv_account_encode kv_account_decode
 SIM_COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)

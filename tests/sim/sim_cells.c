@@ -1,6 +1,7 @@
 #include "tests/sim/sim_cells.h"
 
 #include "base/bytes.h"
+#include "base/err.h"
 #include "cell/cell_internal.h"
 #include "kv/engine/engine_cells.h"
 #include "kv/node/node_internal.h"
@@ -60,6 +61,30 @@ SIM_WRAP(int, cell_store_open, (const struct cell_config *cfg, struct cell_store
 	err = __real_cell_store_open(&own, out, m);
 	if (!err && !sim_draws(SIM_GEN_LATE_CELLS))
 		(*out)->wide_run = CELL_LONG_RUN;
+	return err;
+}
+
+/* Each start draws whether its disk counts as slow from the beginning, or by its syncs. */
+SIM_WRAP(int, wal_open,
+	 (const struct wal_config *cfg, wal_replay_fn *replay, void *ctx, struct wal **out,
+	  struct msg *m))
+{
+	struct wal_config own = *cfg;
+
+	if (!sim_draws(SIM_GEN_NEAR))
+		own.slow_ns = UINT64_MAX;
+	else if (sim_chance(600000))
+		own.slow_ns = WAL_SLOW_ALWAYS;
+	return __real_wal_open(&own, replay, ctx, out, m);
+}
+
+SIM_WRAP(int, cell_items_settle,
+	 (struct cell_store * s, const struct cell_item *items, uint32_t count, struct msg *m))
+{
+	int err = __real_cell_items_settle(s, items, count, m);
+
+	if (err == ERR_STALE)
+		sim_fault_note(SIM_FAULT_EARLY_TORN);
 	return err;
 }
 
@@ -181,7 +206,8 @@ bool sim_cells_pick(const struct sim_node *n, uint32_t *cell)
 	enum cell_bit bit = s && sim_chance(700000) ? CELL_LOGGED : CELL_OWNED;
 	uint64_t count = s ? count_bits(s, bit) : 0, skipped;
 
-	if (count == 0)
+	/* A start takes damage in the log's last batch for a torn write (wal/README.md, "Start"). */
+	if (count == 0 || (n->kv->wal->early_batch && n->kv->wal->early_batch >= n->kv->wal->synced))
 		return false;
 	skipped = sim_below(count);
 	for (*cell = 0; !cell__has(s, *cell, bit) || skipped-- > 0;)

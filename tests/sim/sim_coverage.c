@@ -13,7 +13,7 @@
 /* The kinds that SIM_FAULTS lacks, and how a result `r` shows them. */
 #define KINDS(X)                                                                                   \
 	X(NEWEST, "the newest level", r->level == KV_LEVEL)                                        \
-	X(PREVIOUS, "the previous level", r->level == KV_LEVEL - 1)                                \
+	X(PREVIOUS, "the previous level", r->level == KV_LEVEL_FINISHED - 1)                        \
 	X(KV, "the load of keys", r->judged)                                                       \
 	X(FS, "the load of files", r->fs_judged)                                                   \
 	X(LEASES, "answers under leases", r->leased_ns)                                            \
@@ -60,6 +60,7 @@ static const uint64_t due_from[SIM_FAULT_COUNT] = {
 	[SIM_FAULT_SNAP_SCHEDULED] = 300,
 	[SIM_FAULT_NODE_TOKEN] = 300,
 	[SIM_FAULT_CELL_STAGED] = 300,
+	[SIM_FAULT_EARLY_TORN] = 1000,
 	[SIM_FAULT_LOST_WRITE] = 1000,
 	[SIM_FAULT_MISDIRECTED_WRITE] = 1000,
 	[SIM_FAULT_LOG_ROT] = 1000,

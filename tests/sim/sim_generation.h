@@ -28,7 +28,8 @@
 	X(PUSHES, "blocks that travel ahead")                                                      \
 	X(QUERIES, "changes between snapshots, digests")                                           \
 	X(FULL_PAGES, "segments that hold a full page of a moving shard")                         \
-	X(FORKED_MAP, "a shard that moves in only one history of a fork")
+	X(FORKED_MAP, "a shard that moves in only one history of a fork")                      \
+	X(NEAR, "version 3 of the file system; records that are synced beside their cells")
 
 enum sim_generation {
 	SIM_GEN_NONE,

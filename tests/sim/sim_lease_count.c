@@ -144,7 +144,7 @@ SIM_WRAP(void, kv_lessor_grant,
 	 (struct kv_lessor *l, uint64_t conn, struct slice facts, uint64_t slot, uint64_t now_ns))
 {
 	__real_kv_lessor_grant(l, conn, facts, slot, now_ns);
-	sim_sights[SIM_SIGHT_TABLE_FULL] += l->held_count + l->leaving_count >= l->cfg.grants_max;
+	sim_sights[SIM_SIGHT_TABLE_FULL] += l->held_count + l->leaving_count >= lessor__limit(l);
 }
 
 /* ---- commands in the replicated queue: this one has got its locks ---- */

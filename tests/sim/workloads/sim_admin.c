@@ -6,8 +6,10 @@
 #include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/features.h"
 #include "kv/kv.h"
 #include "net/loop.h"
+#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/workloads/sim_door.h"
 
@@ -54,6 +56,7 @@ SIM_WRAP(int, kv_steer_call,
 	  struct msg *m))
 {
 	struct kv_steer sent = *q;
+	int err;
 
 	if (q->op == KV_STEER_FINISH && sim_cluster.cfg.old_store && !sim_cluster.ready)
 		return ERR_UNSUPPORTED;
@@ -63,7 +66,34 @@ SIM_WRAP(int, kv_steer_call,
 		sent.number = sim_cluster.cfg.level;
 	if (q->op == KV_STEER_FINISH)
 		sim_level_on_asked(kv_steer_level(&sent));
-	return __real_kv_steer_call(route, &sent, papers, m);
+	err = __real_kv_steer_call(route, &sent, papers, m);
+	if (err || q->op != KV_STEER_FINISH || sim_cluster.ready)
+		return err;
+	/* After this error, `init` leaves the file system at version 2. */
+	return sent.number < KV_LEVEL || !sim_draws(SIM_GEN_NEAR) || sim_chance(400000) ? ERR_UNSUPPORTED
+											: 0;
+}
+
+static bool is_raised;
+
+SIM_WRAP(int, fs_raise_both, (const struct fs_backend *b, struct msg *m))
+{
+	if (!is_raised)
+		sim_fault_note(SIM_FAULT_NEAR);
+	is_raised = true;
+	return __real_fs_raise_both(b, m);
+}
+
+int sim_admin_raise_sometimes(const struct fs_backend *b)
+{
+	bool may = sim_draws(SIM_GEN_NEAR) && sim_level_in_force() == KV_LEVEL;
+
+	return may && sim_chance(200000) ? fs_raise_both(b, NULL) : 0;
+}
+
+int sim_admin_raise_again(const struct fs_backend *b)
+{
+	return is_raised ? fs_raise_both(b, NULL) : 0;
 }
 
 /* No fault has begun yet, so the first attempt must succeed. */

@@ -16,6 +16,7 @@
 #include "tests/sim/faults/sim_evict.h"
 #include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_lease.h"
+#include "tests/sim/workloads/sim_admin.h"
 #include "tests/sim/workloads/sim_close.h"
 #include "tests/sim/workloads/sim_fs_contents.h"
 #include "tests/sim/workloads/sim_fs_handover.h"
@@ -373,6 +374,9 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 	if (err)
 		return err;
 	fs_backend_kv(&b, m->kv, loop_env(e->loop), loop_fibers(e->loop));
+	if (kc.session)
+		(void)sim_admin_raise_sometimes(&b);
+	b.session = kv_client_id(m->kv); /* that call may have lost the first one */
 	if (fsim_cfg.close)
 		csim_options(m, &b, &o);
 	m->executor.real = b.executor;

@@ -17,6 +17,7 @@
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_places.h"
+#include "tests/sim/workloads/sim_admin.h"
 #include "tests/sim/workloads/sim_fsync.h"
 #include "tests/sim/workloads/sim_spread.h"
 
@@ -222,7 +223,7 @@ static void mount_store(struct mount *m, struct sim_client_env *e)
 		(void)fs_format(&b, &root); /* as `paxfs rescue` does */
 		if (o.cache_fsync)
 			b.space = NULL;
-	} while (fs_open(&b, &o, &m->fs, &why) != 0);
+	} while (sim_admin_raise_again(&b) != 0 || fs_open(&b, &o, &m->fs, &why) != 0);
 	m->fs->scatter = true;
 	sim_spread_tune(m->fs);
 	m->fs->no_turns = !sim_draws(SIM_GEN_TURNS);

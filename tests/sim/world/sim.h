@@ -177,6 +177,8 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(CELL_KEPT, "blocks kept in their cells")                                                 \
 	X(CELL_STAGED, "blocks of transfers staged in cells")                                      \
 	X(CELL_TORN, "power cuts with unsynced late cells")                                        \
+	X(EARLY_TORN, "records cut because their cells were torn")                                 \
+	X(NEAR, "file systems raised to version 3")                                                \
 	X(CELL_WRITTEN, "blocks written to cells")                                                 \
 	X(FINDING, "replicas reported as damaged")                                                 \
 	X(SLOW_DISK, "disks slow for a while")                                                     \

@@ -2,7 +2,7 @@
 # Sourced by run.sh: the section `disks` (README.md, "Use of the disks").
 
 section_disks() {
-	local who figure unit binaries=(${OTHER_PAXFS:+other} paxfs) programs=$BUILD/tests/system/programs
+	local who binaries=(${OTHER_PAXFS:+other} paxfs) programs=$BUILD/tests/system/programs
 	local -A binary=([other]=$OTHER_PAXFS [paxfs]=$PAXFS)
 
 	head_line "disks: how well nodes use them; hard disks are a model; rounds: $REPS"
@@ -18,10 +18,5 @@ section_disks() {
 				problem "disks: a part has failed with ${binary[$who]}"
 		done
 	done
-	{
-		columns figure "${binaries[@]}"
-		sed -n 's/^paxfs_//p' "$OUT/disks.txt" | awk '!seen[$1]++' | while read -r figure _ unit; do
-			row "$OUT/disks.txt" "$figure" "$figure, $unit" "${binaries[@]}"
-		done
-	} | tee "$OUT/disks.md"
+	figures_table "$OUT/disks.txt" "${binaries[@]}" | tee "$OUT/disks.md"
 }

@@ -4,6 +4,14 @@
  *   fsbench io DIR             one large file
  *   fsbench mktree DIR N SEED  makes N files that resemble a source tree, the same for each SEED
  *
+ * Single loops, for calls.sh. SCALE does not apply to them:
+ *
+ *   fsbench create DIR N PROCS           each process makes N files, in DIR/c0, DIR/c1 ...
+ *   fsbench rename DIR N                 moves N of those from DIR/c0 to DIR/x0
+ *   fsbench stat DIR N PROCS PATH [UID]  each process examines PATH, from DIR on, N times
+ *   fsbench list|ls_l DIR N              reads the N names of DIR; ls_l also examines each
+ *   fsbench near|far DIR MIB [N]         writes a new file, then N random blocks of 4 KiB in it
+ *
  * SCALE multiplies all counts and FILEMB, the MiB of the large file. A loop ends after LIMIT
  * seconds, and its rate then covers what it finished.
  * With COLD=1 it also measures cold figures, and drops the page cache for them. Before that it runs
@@ -11,6 +19,7 @@
 #include <dirent.h>
 #include <err.h>
 #include <fcntl.h>
+#include <grp.h>
 #include <limits.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -22,11 +31,15 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/limits.h"
 #include "bench/bench_clock.h"
 
 #define PROCS_MAX 8
 #define BLOCK	  4096
 #define MIB	  (1 << 20)
+
+/* A hashed stripe may lie in the group of its inode, so one stripe would be no fair sample. */
+#define FAR_STRIPES 8
 
 /* Each of @procs processes calls @op for i = 0 .. count - 1, in its own directory: @dir and its
  * number. */
@@ -50,6 +63,8 @@ static uint64_t noise[MIB / 8]; /* does not compress */
 static uint64_t random_state = 0x9e3779b97f4a7c15;
 static int big_fd;
 static size_t big_mib;
+static size_t far_bytes; /* of the large file in each stripe behind the first; 0: it has no holes */
+static const char *stat_path;
 
 static uint64_t random_next(void)
 {
@@ -391,9 +406,14 @@ static void run_meta(void)
 
 /* ---- io ---- */
 
+static off_t big_offset(size_t byte)
+{
+	return (off_t)(far_bytes ? (1 + byte / far_bytes) * STRIPE_SIZE + byte % far_bytes : byte);
+}
+
 static off_t random_offset(void)
 {
-	return (off_t)(random_next() % (big_mib * (MIB / BLOCK)) * BLOCK);
+	return big_offset(random_next() % (big_mib * (MIB / BLOCK)) * BLOCK);
 }
 
 static void op_random_read(const char *dir, size_t i)
@@ -512,9 +532,127 @@ static void run_mktree(size_t files, uint64_t seed)
 	}
 }
 
+/* ---- single loops ---- */
+
+static void op_move(const char *dir, size_t i)
+{
+	(void)dir;
+	rename_file("c0/f", "x0/f", i);
+}
+
+static void op_stat_path(const char *dir, size_t i)
+{
+	struct stat st;
+
+	(void)dir;
+	if (stat(stat_path, &st) != 0)
+		err(1, "stat %zu of %s", i, stat_path);
+}
+
+static void op_write_mib(const char *dir, size_t i)
+{
+	static _Alignas(BLOCK) uint64_t data[MIB / 8]; /* the kernel splits an unaligned call */
+
+	(void)dir;
+	if (i == 0)
+		memcpy(data, noise, MIB);
+	data[0] = i;
+	if (pwrite(big_fd, data, MIB, big_offset(i * MIB)) != MIB || fdatasync(big_fd) != 0)
+		err(1, "write %zu", i);
+}
+
+/* The path is relative, so the user needs no rights above the directory. */
+static void run_stat(size_t count, size_t procs, const char *path, uid_t uid)
+{
+	if (chdir(root) != 0)
+		err(1, "%s", root);
+	if (uid && (setgroups(0, NULL) != 0 || setgid(uid) != 0 || setuid(uid) != 0))
+		err(1, "cannot become user %u", uid);
+	stat_path = path;
+	op_stat_path("", 0);
+	phase_run((struct phase){"stat", op_stat_path, "", procs}, count);
+}
+
+static void run_list(const char *name, size_t count, bool examines)
+{
+	double begin = now_s(), middle = begin, end;
+	size_t seen = 0, half = count / 2;
+	DIR *d = opendir(root);
+	const struct dirent *e;
+	struct stat st;
+
+	if (!d)
+		err(1, "cannot list %s", root);
+	while ((e = readdir(d))) {
+		if (e->d_name[0] == '.')
+			continue;
+		if (examines && fstatat(dirfd(d), e->d_name, &st, AT_SYMLINK_NOFOLLOW) != 0)
+			err(1, "cannot stat %s", e->d_name);
+		if (++seen == half)
+			middle = now_s();
+	}
+	end = now_s();
+	closedir(d);
+	if (seen != count)
+		errx(1, "%s has %zu names, not %zu", root, seen, count);
+	report(name, "", (double)count / (end - begin), "names/s");
+	if (examines)
+		report(name, "_second_half", (double)(count - half) / (end - middle), "names/s");
+}
+
+static void run_writes(const char *name, size_t mib, size_t blocks)
+{
+	char path[PATH_MAX];
+
+	if (strcmp(name, "far") == 0)
+		far_bytes = (mib + FAR_STRIPES - 1) / FAR_STRIPES * MIB;
+	PATH_OF(path, "%s", name);
+	big_fd = open_or_exit(path, O_CREAT | O_EXCL | O_WRONLY);
+	big_mib = phase_run((struct phase){"write_1m", op_write_mib, "", 1}, mib);
+	close(big_fd);
+	if (!blocks)
+		return;
+	big_fd = open_or_exit(path, O_RDWR);
+	phase_run((struct phase){"write_4k", op_random_write, "", 1}, blocks);
+	close(big_fd);
+}
+
+static size_t whole(const char *text, size_t most)
+{
+	size_t value = (size_t)positive("a count", text);
+
+	if (value < 1 || value > most)
+		errx(2, "a count must be from 1 to %zu: \"%s\"", most, text);
+	return value;
+}
+
+/* @args are the @n arguments behind DIR. Returns false if they do not fit @kind. */
+static bool run_loop(const char *kind, char **args, int n)
+{
+	if (n == 2 && strcmp(kind, "create") == 0) {
+		size_t procs = whole(args[1], PROCS_MAX);
+
+		make_dirs("c", procs);
+		phase_run((struct phase){kind, op_create, "c", procs}, whole(args[0], INT_MAX));
+	} else if (n == 1 && strcmp(kind, "rename") == 0) {
+		phase_run((struct phase){kind, op_move, "", 1}, whole(args[0], INT_MAX));
+	} else if ((n == 3 || n == 4) && strcmp(kind, "stat") == 0) {
+		run_stat(whole(args[0], INT_MAX), whole(args[1], PROCS_MAX), args[2],
+			 n == 4 ? (uid_t)whole(args[3], INT_MAX) : 0);
+	} else if (n == 1 && (strcmp(kind, "list") == 0 || strcmp(kind, "ls_l") == 0)) {
+		run_list(kind, whole(args[0], INT_MAX), strcmp(kind, "ls_l") == 0);
+	} else if ((n == 1 || n == 2) && (strcmp(kind, "near") == 0 || strcmp(kind, "far") == 0)) {
+		run_writes(kind, whole(args[0], STRIPE_SIZE / MIB),
+			   n == 2 ? whole(args[1], INT_MAX) : 0);
+	} else {
+		return false;
+	}
+	return true;
+}
+
 int main(int argc, char **argv)
 {
-	const char *usage = "usage: fsbench meta|io DIR, or fsbench mktree DIR N SEED";
+	const char *usage = "usage: fsbench meta|io DIR, mktree DIR N SEED, or a loop of calls.sh";
 
 	if (argc < 3)
 		errx(2, "%s", usage);
@@ -530,7 +668,7 @@ int main(int argc, char **argv)
 		run_io();
 	else if (argc == 5 && strcmp(argv[1], "mktree") == 0)
 		run_mktree(scaled(positive("N", argv[3])), (uint64_t)positive("SEED", argv[4]));
-	else
+	else if (!run_loop(argv[1], argv + 3, argc - 3))
 		errx(2, "%s", usage);
 	return 0;
 }

@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access tls fs shared claims far large wired day backup failover snapshots moves shard idle disks size (default: all but size, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access tls fs shared claims far large calls wired day backup failover snapshots moves shard idle disks size (default: all but size, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -20,6 +20,7 @@ usage() {
 		claims    cache=fsync removes a default mount's tree; a default mount waits for its claims
 		far       tar -x on a mount that is far from its nodes, with and without cache=fsync
 		large     large files: speed against the disk and MooseFS, CPU time, bytes written and read
+		calls     writes far into a file, deep paths, large directories, many mounts, slow syncs
 		wired     hosts with links of their own: share of the link, waits and CPU time, beside MooseFS and GlusterFS
 		day       npm ci and dpkg -x, beside the other PEERS
 		backup    paxfs backup and restore, beside tar over a mount
@@ -40,14 +41,16 @@ usage() {
 		CLIENTS      "1 32 256"; VALUE_SIZE: bytes (256); KEYS: how many (10000)
 		PEERS        "ext4 paxfs": any of bench/peers, which may install packages
 		FSBENCH_DIR  a directory whose folder peers/ has further peers
-		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared, access, tls, wired, moves and disks compare with
-		REPS         rounds of paxos, cost, tls, fs, shared, claims, far, large, wired, day, snapshots and disks (1); SCALE: of counts and sizes (1)
+		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared, access, tls, calls, wired, moves and disks compare with
+		REPS         rounds of paxos, cost, tls, fs, shared, claims, far, large, calls, wired, day, snapshots and disks (1); SCALE: of counts and sizes (1)
 		RUN_LIMIT    seconds after which a round of fs on one peer fails (900); more in bench/fsbench.sh
 		ACCESS_ROUNDS  rounds of access (9); ACCESS_SECONDS: length of each measurement (0.5)
 		TLS_MIB      size of the file of tls (512)
 		SHARED_STATS stats for each create ("1 4 32")
 		CLAIM_WAITS  waits for a claim in each round (100); FAR_MS: the round trip of far (10)
 		LARGE_MIB    size of the file of large (1024); LARGE_PARTS: "default cached four read far"
+		CALLS_PARTS  "$CALLS_PARTS"; CALLS_MOUNTS: mounts of the crowd (60)
+		CALLS_NAMES  sizes of the listed directories ("$CALLS_NAMES")
 		WIRED_PARTS  "$WIRED_PARTS"; more settings in bench/README.md
 		WIRED_PEERS  "$WIRED_PEERS"; WIRED_MBIT: of each link (100)
 		DAY_CACHE    where day keeps the packages that it downloads (BUILD/bench-cache)
@@ -101,7 +104,7 @@ cleanup() {
 	[ -n "$T" ] || return 0
 	store_down
 	paxos_down
-	tls_unmount
+	calls_down
 	access_down
 	shards_down
 	shared_down
@@ -186,6 +189,15 @@ columns() { # columns TITLE...
 	printf '\n| --- |'
 	printf ' ---: |%.0s' "${@:2}"
 	echo
+}
+
+figures_table() { # figures_table FILE PEER...: a row for each figure
+	local figure unit
+
+	columns figure "${@:2}"
+	sed 's/^[^_]*_//' "$1" | awk '!seen[$1]++' | while read -r figure _ unit; do
+		row "$1" "$figure" "$figure, ${unit//_/ }" "${@:2}"
+	done
 }
 
 # ---- kv, txn ----
@@ -302,6 +314,8 @@ store_down() { # the file system is measured without a second store beside it
 
 # ---- main ----
 
+# shellcheck source=bench/own_mounts.sh
+. "$here/own_mounts.sh"
 # shellcheck source=bench/paxos.sh
 . "$here/paxos.sh"
 # shellcheck source=bench/cost.sh
@@ -316,6 +330,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/claims.sh"
 # shellcheck source=bench/large.sh
 . "$here/large.sh"
+# shellcheck source=bench/calls.sh
+. "$here/calls.sh"
 # shellcheck source=bench/wired.sh
 . "$here/wired.sh"
 # shellcheck source=bench/day.sh
@@ -344,11 +360,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost access tls fs shared claims far large wired day backup failover snapshots moves shard idle disks)
+	sections=(kv txn paxos cost access tls fs shared claims far large calls wired day backup failover snapshots moves shard idle disks)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | tls | fs | shared | claims | far | large | wired | day | backup | failover | snapshots | moves | shard | idle | disks | size) ;;
+	kv | txn | paxos | cost | access | tls | fs | shared | claims | far | large | calls | wired | day | backup | failover | snapshots | moves | shard | idle | disks | size) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -381,6 +397,7 @@ for s in "${sections[@]}"; do
 	claims) section_claims ;;
 	far) section_far ;;
 	large) section_large ;;
+	calls) section_calls ;;
 	wired) section_wired ;;
 	day) section_day ;;
 	backup) section_backup ;;

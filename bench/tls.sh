@@ -2,43 +2,24 @@
 # Sourced by run.sh: the section `tls`, the CPU time of each thread while a mount writes and reads a large file over TLS
 # and TCP. It uses the stores of access.sh, with one data group.
 TLS_MIB=${TLS_MIB:-512}
-tls_mount_pid=
-
-tls_mount() {
-	"$PAXFS" mount --foreground "$PAXFS_ENDPOINTS" "$T/tls/mnt" 2>"$T/mount.log" &
-	tls_mount_pid=$!
-	until mountpoint -q "$T/tls/mnt"; do
-		kill -0 $tls_mount_pid || die "tls: $(tail -n 1 "$T/mount.log")"
-		sleep 0.05
-	done
-}
-
-tls_unmount() {
-	[ -n "$tls_mount_pid" ] || return 0
-	umount "$T/tls/mnt" || kill "$tls_mount_pid"
-	wait "$tls_mount_pid"
-	tls_mount_pid=
-}
 
 tls_leader() { "$PAXFS" groups -o json | jq '.groups[1].leader'; }
 
 tls_threads() { # tls_threads LEADER: a line "role thread nanoseconds" for each thread
-	local pid role thread ns
+	local pid role
 
-	for pid in "${access_pids[@]:?}" "$tls_mount_pid"; do
+	for pid in "${access_pids[@]:?}"; do
 		role=follower
 		[ "$pid" != "${access_pids[$1 - 1]}" ] || role=leader
-		[ "$pid" != "$tls_mount_pid" ] || role=mount pid=$(pgrep -nxP "$pid" paxfs-server || echo "$pid")
-		for thread in /proc/"$pid"/task/*; do
-			if read -r ns _ <"$thread/schedstat"; then echo "$role ${thread##*/} $ns"; fi
-		done
+		thread_times $role "$pid"
 	done
+	thread_times mount "$(mount_server "$T/tls/mnt")"
 }
 
 tls_pass() { # tls_pass NAME write|read: on a new mount, which has nothing cached
 	local leader begin us
 
-	tls_mount
+	mount_up "$PAXFS_ENDPOINTS" "$T/tls/mnt"
 	leader=$(tls_leader)
 	tls_threads "$leader" >"$T/threads"
 	begin=${EPOCHREALTIME/[.,]/}
@@ -58,13 +39,12 @@ tls_pass() { # tls_pass NAME write|read: on a new mount, which has nothing cache
 		printf "%s_speed %.0f MB/s\n", name, mib * 1048576 / us
 	}' "$T/threads" - >>"$OUT/tls.txt"
 	[ "$(tls_leader)" = "$leader" ] || say "  $1: the leader changed during the $2, so its figures are too low"
-	tls_unmount
+	mounts_down
 }
 
 tls_round() { # tls_round NAME
 	access_up 1
 	"$PAXFS" balance --off >/dev/null || die "tls: cannot stop the balancer"
-	mkdir "$T/tls/mnt"
 	measure "$OUT/tls.txt" "$1_put" 1 --keys 100 --duration "$ACCESS_SECONDS" >/dev/null
 	measure "$OUT/tls.txt" "$1_get" 1 --keys 100 --duration "$ACCESS_SECONDS" --reads 100 >/dev/null
 	tls_pass "$1" write

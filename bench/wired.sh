@@ -21,15 +21,6 @@ wired_pair() { # wired_pair PART PEER ROUND: the two binaries take turns in goin
 	done
 }
 
-wired_table() { # wired_table PEER...
-	local figure unit
-
-	columns figure "$@"
-	sed 's/^[^_]*_//' "$OUT/wired.txt" | awk '!seen[$1]++' | while read -r figure _ unit; do
-		row "$OUT/wired.txt" "$figure" "$figure, ${unit//_/ }" "$@"
-	done
-}
-
 section_wired() {
 	local round part peer peers
 
@@ -47,9 +38,10 @@ section_wired() {
 		done
 	done
 	{
-		wired_table "${peers[@]}"
+		figures_table "$OUT/wired.txt" "${peers[@]}"
 		for peer in ${OTHER_PAXFS:+"${peers[@]}"}; do
-			[[ $peer != paxfs* ]] || wired_table "paxfs-other${peer#paxfs}" "$peer"
+			[[ $peer != paxfs* ]] ||
+				figures_table "$OUT/wired.txt" "paxfs-other${peer#paxfs}" "$peer"
 		done
 	} | tee "$OUT/wired.md"
 }

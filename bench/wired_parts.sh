@@ -98,7 +98,13 @@ share() { # share FIGURE COMMAND...: that moves MIB
 copy() { cp "$1" "$2" && sync "$2"; }
 copy_by_four() { printf '%s\0' "$T"/data/piece* | xargs -0 -P4 -n1 cp -t "$DIR" && sync "$DIR"/piece*; }
 
+make_dir_of_another_leader() { # than that of FILE; sets `dir`
+	dir=$(mktemp -d "$MNT/XXXXXX") &&
+		[ "$(leader_of "$(group_of "$dir")")" != "$(leader_of "$(group_of "$1")")" ]
+}
+
 test_copy() {
+	local dir
 	begin
 	count_sent "$MIB" share cp copy "$T/source" "$DIR/one"
 	figure cp_busiest_server times_the_data "$BUSIEST / 100"
@@ -108,8 +114,14 @@ test_copy() {
 	share read cmp "$T/source" "$DIR/one"
 	"${KIND}_mount" 4
 	share cp_inside copy "$DIR/one" "$DIR/two"
+	if [ "$KIND" = paxfs ]; then
+		until_true 60 make_dir_of_another_leader "$DIR/one"
+		paxfs_mount 4 # a new mount spreads no file, so the copy lies with its directory
+		share cp_between_leaders copy "$DIR/one" "$dir/three"
+	fi
 	limit_links 10000
 	cmp "$T/source" "$DIR/two"
+	[ "$KIND" != paxfs ] || cmp "$T/source" "$dir/three"
 	cat "$DIR"/piece* | cmp "$T/source"
 }
 

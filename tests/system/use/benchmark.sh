@@ -41,6 +41,18 @@ test_tls_has_its_rows_for_both_binaries() {
 	[ "$(grep -cE "leader's busiest thread.* \| [0-9.]+ \| [0-9.]+ \(" "$T/out/tls.md")" = 2 ]
 	left_nothing
 }
+test_calls_has_its_rows_for_both_binaries() {
+	CALLS_NAMES=20 CALLS_MOUNTS=2 OTHER_PAXFS=$PAXFS bench calls
+	for figure in create write_{1m,4k}_{near,far} stat{,_not_owner}{,_kernel_leases} \
+		{list,ls_l}_20{,_peak} ls_l_second_half_20 crowd_stat \
+		{create,rename,write_1m}_slow_sync {stat,create}_mount_thread {create,mib}_node_thread; do
+		grep -E "^\| $figure, [a-zA-Z/]+ \| [0-9.]+ \| [0-9.]+ \(" "$T/out/calls.md"
+	done
+	# Each create waits for a sync of 8 ms.
+	awk '$1 == "paxfs_create_slow_sync" && $2 <= 125' "$T/out/calls.txt" | grep .
+	if CALLS_PARTS=nothing bench calls; then false; fi
+	left_nothing
+}
 test_size_runs_each_step_and_finds_a_wrong_byte() {
 	case $(df --output=fstype "$T") in
 	*ext4 | *xfs) ;;
@@ -72,7 +84,7 @@ test_disks_models_a_hard_disk() {
 test_wired_stays_below_the_rate_of_its_links() {
 	WIRED_PEERS=paxfs WIRED_PARTS="copy tls" WIRED_MBIT=40 WIRED_MIB=4 WIRED_FAST_MIB=4 OTHER_PAXFS=$PAXFS bench wired
 	grep -E '^\| gigabit_tls_busiest_thread, s/GiB \| [0-9.]+ \| [0-9.]+ \(' "$T/out/wired.md"
-	[ "$(awk '$3 == "of_link" && $2 > 0 && $2 < 1' "$T/out/wired.txt" | wc -l)" = 10 ]
+	[ "$(awk '$3 == "of_link" && $2 > 0 && $2 < 1' "$T/out/wired.txt" | wc -l)" = 12 ]
 	left_nothing
 }
 test_a_failed_round_fails_the_run() {

@@ -23,7 +23,7 @@ export PAXFS_ENDPOINTS
 
 test_start() {
 	serve 1 --id 1
-	px create -e "$(at 1)" --groups 1 --replicas 1
+	EP=$(at 1) for_releases make_store create --groups 1 --replicas 1
 	for i in 2 3; do
 		px access grant node node$i >"$T/token$i"
 		serve $i --token-file "$T/token$i"

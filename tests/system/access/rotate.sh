@@ -45,7 +45,7 @@ export PAXFS_ENDPOINTS=$EP
 mkdir "$MNT" "$MNT2"
 
 test_start() {
-	found 3 2
+	for_releases found 3 2
 	px put greeting hello
 	for machine in web away; do px access grant mount $machine | tee "$T/token.$machine" | on $machine px access use; done
 	on web px mount "$EP" "$MNT" --log "$T/data/mount.log"

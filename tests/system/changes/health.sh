@@ -12,7 +12,7 @@ warns_of_backup() { # warns_of_backup LIMIT
 catalog_is_read() { px snapshot create "read-$1"; }
 
 test_one_copy() {
-	found 1 2
+	for_releases found 1 2
 	join 2
 	soon exits 0 '^OK: .*note: .*only one copy.*add 1 node' px health --window 2
 }

@@ -13,7 +13,7 @@ begin() {
 	px put large -f "$T/large"
 	node_kill 3 TERM
 }
-test_start() { begin; }
+test_start() { for_releases begin; }
 test_the_next_scrub_hides_no_finding() {
 	local waiter rc=0
 	endpoints

@@ -24,7 +24,7 @@ many_groups_at_once() { # many_groups_at_once MOUNT COUNT: it closes so many rem
 }
 
 test_start() {
-	store_up 3 1
+	if [ ${#MOUNTS[@]} -gt 2 ]; then for_releases store_up 3 1; else store_up 3 1; fi
 	px balance --off
 	second_mount
 	if [ ${#MOUNTS[@]} -gt 2 ]; then

@@ -43,7 +43,7 @@ new_store() { # new_store NODES
 test_a_sound_store_gives_nothing_up() {
 	exits 2 'goes with none of' px scrub --give-up --wait
 	exits 2 'needs --give-up' px scrub --dead 2
-	new_store 1
+	for_releases new_store 1
 	exits 0 'no unreadable block is known' px scrub --give-up --yes
 	exits 1 'node 1 is not dead' px scrub --give-up --dead 1 --yes
 	exits 1 'there is no node 7' px scrub --give-up --dead 7 --yes

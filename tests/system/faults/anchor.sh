@@ -53,7 +53,7 @@ is_dead() { exits 1 'not connected|connection abort' timeout 20 mkdir "$MNT/late
 
 test_start() {
 	mkdir "$MNT"
-	found 1 2
+	for_releases found 1 2
 }
 
 test_an_upgrade_runs_the_commands_program() {

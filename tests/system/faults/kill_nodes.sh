@@ -127,13 +127,14 @@ large_file_once() {
 	cp "$T/big" "$MNT/big" || return 1
 	stored_as "$T/big" "$MNT/big"
 }
-test_large_file() {
+large_file() {
 	prepare
 	head -c $LARGE /dev/urandom >"$T/big"
 	while_killing large_file_work
 	[ "$(stat -c %s "$MNT/big")" = $LARGE ]
 	rm "$MNT/big" "$T/big"
 }
+test_large_file() { large_file; }
 move_back_and_forth() {
 	until enough; do
 		"$PROG/renamewatch" move "$D1" "$D2" 300 || return 1
@@ -202,6 +203,14 @@ test_sigint_ends_a_waiting_call() {
 test_fsck_is_clean() {
 	prepare
 	until_true 30 all_serving
+	"$PAXFS" fsck
+}
+# In version 2 of the file system, the stripes lie in other groups than the inode.
+test_large_file_across_groups() {
+	"$PAXFS" local down --data "$T/data"
+	rm -rf "$T/data" "$PAXFS_KEY_DIR"
+	for_releases store_up 3 4
+	large_file
 	"$PAXFS" fsck
 }
 run_tests

@@ -78,8 +78,7 @@ test_tls() {
 	is_stored
 }
 
-# From 64 MiB on, the blocks may lie in another group than the inode.
-test_later_stripes_and_copies() {
+later_stripes_and_copies() {
 	local mib
 	wired_store 6
 	begin close
@@ -95,6 +94,9 @@ test_later_stripes_and_copies() {
 	[ "$BUSIEST" -le $((2 * ONCE)) ] # one node may lead both files
 	is_stored
 }
+test_later_stripes_and_copies() { later_stripes_and_copies; }
+# In version 2 of the file system, the blocks from 64 MiB on may lie in another group than the inode.
+test_far_stripes_and_copies() { for_releases later_stripes_and_copies; }
 
 test_the_leader_is_killed() {
 	local cache leader
@@ -128,7 +130,7 @@ test_a_follower_is_frozen() {
 }
 
 test_a_released_mount() {
-	wired_store 2
+	for_releases wired_store 2
 	PAXFS=$LEVEL5 begin strict
 	travels_once write_at 0
 	is_stored

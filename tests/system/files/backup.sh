@@ -39,8 +39,8 @@ same() { diff -a <(describe "$1") <(describe "$2"); }
 test_start() {
 	for tool in bsdtar zstd; do command -v $tool || die "$tool is missing: run ./deps.sh"; done
 	! ldd "$PAXFS" | grep libarchive || die "libarchive is linked, which slows the start of every command"
-	"$PAXFS" local up --data "$OTHER/data" --mount "$OTHER/mnt" --nodes 1 --groups 2 &
-	store_up 3 4
+	for_releases local_store "$OTHER/data" --mount "$OTHER/mnt" --nodes 1 --groups 2 &
+	for_releases store_up 3 4
 	wait $!
 	cd "$MNT"
 	mkdir -p acl/heir "d/$(printf 'long%.0s' {1..60})/deep"

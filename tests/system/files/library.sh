@@ -35,7 +35,7 @@ third_mount() { # third_mount PROGRAM [OPTION...]
 
 test_start() {
 	chmod 755 "$T"
-	store_up 3 4
+	for_releases store_up 3 4
 	second_mount
 	mkdir "$THIRD" "$MNT/bank"
 	installer install

@@ -6,7 +6,7 @@
 . "$(dirname "$0")/../lib/losing_lib.sh"
 LEVEL5=${LEVEL5:-$RELEASES_DIR/716af911/paxfs}
 
-test_start() { store_up 3 2; }
+test_start() { for_releases store_up 3 2; }
 
 # ---- SQLite: a journal with old pages would undo the commits of others ----
 

@@ -78,8 +78,11 @@ test_lookups_after_a_listing_lease_ahead() {
 }
 test_released_mounts_read_change_and_delete() {
 	local release file
-	endpoints
 	need_releases
+	clear_away
+	for_releases found 1 16
+	faulty_mount
+	upload "$MNT/photos" 6
 	for release in "$LEVEL4" "$LEVEL5" "$LEVEL6"; do
 		upload "$MNT/shared" 4
 		spans_groups 2 "$MNT"/shared/*

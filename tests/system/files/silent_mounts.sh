@@ -25,7 +25,7 @@ end_mounts() {
 }
 begin() { # begin DISK_MIB
 	need_releases
-	new_store 2 "tmpfs:$1"
+	for_releases new_store 2 "tmpfs:$1"
 	PAXFS=$LEVEL4 another_mount rw
 	: >"$T/holders"
 	trap end_mounts EXIT

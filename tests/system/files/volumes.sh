@@ -290,12 +290,6 @@ test_overwrites_in_a_full_volume() {
 	overwrites_through "$PAXFS" "$PAXFS -o cache="{close,fsync}
 }
 
-test_overwrites_by_the_release_in_a_full_volume() {
-	need_releases
-	begin
-	overwrites_through "$LEVEL4"
-}
-
 test_net_changes_in_a_full_volume() {
 	begin
 	cd "$V"
@@ -512,9 +506,45 @@ test_restores() {
 	px snapshot rm before
 }
 
+test_a_rescue() {
+	begin --inodes 2
+	echo text >"$V/f"
+	px scrub --wait # all copies have caught up
+	node_kill 2
+	node_kill 3
+	px rescue --dead 2,3 --yes </dev/null
+	px volume create after_the_rescue
+	exits 1 "$EDQUOT" touch "$V/g"
+	equals_a_walk a_rescue
+}
+
+test_fsck_finds_a_wrong_counter() { # after the rescue, node 1 has the only copy
+	node_kill 1 TERM
+	"$PROG/diverge" "$T/data/n1" 1 counter
+	serve 1
+	endpoints
+	soon exits 4 'volume [0-9]+ counts .* but has' px fsck
+}
+
+# ---- released mounts, on an upgraded store ----
+
+upgraded_store() {
+	need_releases
+	clear_away
+	for_releases found 3 3
+	px balance --off
+	faulty_mount
+}
+
+test_overwrites_by_the_release_in_a_full_volume() {
+	upgraded_store
+	begin
+	overwrites_through "$LEVEL4"
+}
+
 test_released_mounts() {
 	local old='any(.findings[]; .trouble == "old-mount")'
-	need_releases
+	upgraded_store
 	begin --quota 1M
 	head -c 950K /dev/zero >"$V/counted"
 	soon holds health "any(.findings[]; .text | test(\"volume $(figure "$NAME" .id) has used 92 %\")) and ($old | not)"
@@ -539,25 +569,5 @@ test_released_mounts() {
 	px volume create after_the_old_fsck
 	equals_a_walk "$NAME"
 	soon holds health "$old | not"
-}
-
-test_a_rescue() {
-	begin --inodes 2
-	echo text >"$V/f"
-	px scrub --wait # all copies have caught up
-	node_kill 2
-	node_kill 3
-	px rescue --dead 2,3 --yes </dev/null
-	px volume create after_the_rescue
-	exits 1 "$EDQUOT" touch "$V/g"
-	equals_a_walk a_rescue
-}
-
-test_fsck_finds_a_wrong_counter() { # after the rescue, node 1 has the only copy
-	node_kill 1 TERM
-	"$PROG/diverge" "$T/data/n1" 1 counter
-	serve 1
-	endpoints
-	soon exits 4 'volume [0-9]+ counts .* but has' px fsck
 }
 run_tests

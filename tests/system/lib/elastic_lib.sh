@@ -46,7 +46,6 @@ LAST=${LAST:-$RELEASES_DIR/8326efc/paxfs}
 LEVEL3=${LEVEL3:-$RELEASES_DIR/564c833a/paxfs}
 LEVEL4=${LEVEL4:-$RELEASES_DIR/11f7e6d7/paxfs}
 LEVEL5=${LEVEL5:-$RELEASES_DIR/716af911/paxfs}
-LEVEL6=${LEVEL6:-$RELEASES_DIR/a3c23f6a/paxfs}
 
 need_releases() {
 	local release

@@ -19,7 +19,10 @@ MNT2=$T/mnt2
 passed=0
 failed=0
 RELEASES_DIR=${RELEASES_DIR:-${PROG%/tests/*}/releases}
-export NEWEST_LEVEL=7
+LEVEL6=${LEVEL6:-$RELEASES_DIR/a3c23f6a/paxfs}
+THIS_VERSION=$PAXFS
+FOUNDER= # see for_releases
+export NEWEST_LEVEL=7 NEW_STORE_LEVEL=8 # after `upgrade --finish`, and of a new store
 
 note() { echo "    $*" >&3; }
 skip() { echo "$*" >"$T/skip.reason"; } # the test goes on, and counts as skipped unless it fails
@@ -46,8 +49,26 @@ until_true() {
 	done
 }
 
+# A new store refuses released programs. The stores of COMMAND serve them: 0.6.0 makes each one, and this
+# version upgrades it to level 7. Without the releases, as in `make test`, COMMAND makes new stores.
+for_releases() { # for_releases COMMAND...
+	local FOUNDER=
+	[[ ! -x $LEVEL6 || $PAXFS != "$THIS_VERSION" ]] || FOUNDER=$LEVEL6
+	"$@"
+}
+finish_upgrade() { "$PAXFS" upgrade --finish -t 60 -e "$1" | grep "^level $NEWEST_LEVEL is in force"; }
+local_store() { # local_store DATA OPTION...: `local up`
+	"${FOUNDER:-$PAXFS}" local up --data "$@" || return
+	[ -n "$FOUNDER" ] || return 0
+	"$FOUNDER" local down --data "$1" && "$PAXFS" local up --data "$1" &&
+		finish_upgrade "$(cat "$1/endpoints")"
+}
+make_store() { # make_store init|create OPTION...: of the blank nodes at $EP
+	"${FOUNDER:-$PAXFS}" "$1" --endpoints "$EP" "${@:2}" || return
+	[ -z "$FOUNDER" ] || finish_upgrade "$EP"
+}
 store_up() { # store_up [NODES [GROUPS]]
-	"$PAXFS" local up --data "$T/data" --mount "$MNT" --nodes "${1:-3}" --groups "${2:-4}" \
+	local_store "$T/data" --mount "$MNT" --nodes "${1:-3}" --groups "${2:-4}" \
 		${MOUNT_OPTIONS:+--mount-options "$MOUNT_OPTIONS"}
 	EP=$(cat "$T/data/endpoints")
 	export PAXFS_ENDPOINTS=$EP
@@ -59,7 +80,7 @@ store_close() { # without the restart, root's mount would go on in plaintext
 }
 store_create() { # store_create OPTION...: of the blank nodes at $EP
 	rm -f "$PAXFS_KEY_DIR"/*.pin # an earlier store may have had the addresses
-	"$PAXFS" create --endpoints "$EP" "$@" && grant_mounts
+	make_store create "$@" && grant_mounts
 }
 grant_mounts() { "$PAXFS" access grant mount mounts --endpoints "$EP" --make-key "$T/data/mount.key"; }
 mount_key() { [ ! -e "$T/data/mount.key" ] || echo "$T/data/mount.key"; }

@@ -101,7 +101,11 @@ wired_store() { # wired_store GROUPS: its leaders stay
 	new_hosts
 	for id in 1 2 3; do wired_node $id; done
 	for id in 1 2 3; do until_true 60 listens $id 7000; done
-	if [ "${DOOR:-}" = closed ]; then store_create --groups "$1"; else "$PAXFS" init --endpoints $EP --groups "$1"; fi
+	if [ "${DOOR:-}" = closed ]; then
+		store_create --groups "$1"
+	else
+		make_store init --groups "$1"
+	fi
 	until_true 60 "$PAXFS" balance --off
 }
 listens() { on "$1" ss -Hltn "sport = $2" | grep -q .; } # listens HOST PORT

@@ -3,7 +3,6 @@
 # shellcheck source=tests/system/lib/mirror_lib.sh
 . "$(dirname "$0")/../lib/mirror_lib.sh"
 RELEASED=$RELEASES_DIR/716af911/paxfs
-LEVEL6=${LEVEL6:-$RELEASES_DIR/a3c23f6a/paxfs}
 
 remove_sites() { sites_down && rm -rf "$T"/[abc]; }
 has_arrived() { [ "$(at b get file --at "$(latest_step)")" = "$1" ]; }

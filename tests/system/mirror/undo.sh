@@ -2,7 +2,6 @@
 # A standby that had the space for its last whole step is promoted, whatever half a step has done since.
 # shellcheck source=tests/system/lib/mirror_lib.sh
 . "$(dirname "$0")/../lib/mirror_lib.sh"
-LEVEL6=${LEVEL6:-$RELEASES_DIR/a3c23f6a/paxfs}
 FILES=40
 
 remove_sites() {

@@ -12,7 +12,6 @@
 # shellcheck source=tests/system/lib/view_lib.sh
 . "$(dirname "$0")/../lib/view_lib.sh"
 
-LEVEL6=${LEVEL6:-$RELEASES_DIR/a3c23f6a/paxfs}
 declare -A workers
 leave() {
 	touch "$T/stop"
@@ -124,7 +123,7 @@ upgrades_under_work() { # upgrades_under_work NAME OPTIONS [COUNT [PROGRAM]]: PR
 }
 
 test_start() {
-	store_up 1 4
+	for_releases store_up 1 4
 	mkdir "$MNT2" "$MNT/listed"
 	touch "$MNT"/listed/{1..20}
 	echo "as it was" >"$MNT/past"

@@ -241,6 +241,8 @@ bool rocks__record_key(struct slice key, uint32_t *group); /* false: another key
 
 /* ---- engine_rocks_options.c ---- */
 
+rocksdb_options_t *rocks__options_new(uint64_t write_buffer, rocksdb_cache_t *cache); /* of the DB */
+
 #define ROCKS_CRC32C_SYMBOL "_ZN7rocksdb6crc32c6ExtendEjPKcm" /* the engine replaces this function */
 
 const char *rocks__family_name(unsigned family);

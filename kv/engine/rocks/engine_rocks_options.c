@@ -111,7 +111,7 @@ static void set_table_format(rocksdb_options_t *o, rocksdb_cache_t *cache)
 	rocksdb_block_based_options_destroy(t);
 }
 
-static rocksdb_options_t *options_new(uint64_t write_buffer, rocksdb_cache_t *cache)
+rocksdb_options_t *rocks__options_new(uint64_t write_buffer, rocksdb_cache_t *cache)
 {
 	rocksdb_options_t *o = options_base();
 
@@ -127,6 +127,9 @@ static rocksdb_options_t *options_new(uint64_t write_buffer, rocksdb_cache_t *ca
 	rocksdb_options_set_bytes_per_sync(o, MIB);
 	rocksdb_options_set_advise_random_on_open(o, 0); /* the kernel reads ahead in blob files */
 	rocksdb_options_set_compression(o, rocksdb_lz4_compression);
+	/* Without this list, RocksDB 7.8 may move tables from level 0 into the range of a running manual
+	 * compaction, and then aborts. Its one item counts for all levels. */
+	rocksdb_options_set_compression_per_level(o, (int[]){rocksdb_lz4_compression}, 1);
 	rocksdb_options_set_target_file_size_base(o, TABLE_FILE_SIZE);
 	rocksdb_options_set_max_bytes_for_level_base(o, LEVEL_BASE_SIZE);
 	rocksdb_options_set_level_compaction_dynamic_level_bytes(o, 1);
@@ -353,7 +356,7 @@ int rocks__open_db(struct rocks *r, const struct engine_config *cfg, struct msg 
 	if (err)
 		return err;
 	r->manifest = rocks__manifest_new(&r->base, r->dir);
-	base = options_new(write_buffer(memory), r->cache);
+	base = rocks__options_new(write_buffer(memory), r->cache);
 	rocksdb_options_set_disable_auto_compactions(base, cfg->no_compaction);
 	rocks__hooks_await();
 	err = open_families(r, base, m);

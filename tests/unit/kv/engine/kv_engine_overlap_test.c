@@ -85,8 +85,9 @@ static void flush_into_a_gap(rocksdb_column_family_handle_t *family,
 	await_empty_level_0(family);
 	holds = true;
 	CHECK_INT_EQ(pthread_create(&thread, NULL, compact_all, family), 0);
-	while (!is_held)
+	for (time_t end = time(NULL) + 60; !is_held && time(NULL) < end;)
 		usleep(1000);
+	CHECK_TRUE(is_held);
 	add_table(family, "m");
 	add_table(family, "n");
 	add_table(family, "o");

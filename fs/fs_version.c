@@ -61,6 +61,7 @@ static int replace_field(struct fs *fs, const struct fs_key *k, struct txn_field
 	struct fs_op op;
 	int err;
 
+	CHECK(from < to); /* neither version nor counter ever falls */
 	fs__op_begin(&op, fs);
 	do {
 		fs__op_reset(&op);

@@ -56,7 +56,8 @@ enum kv_frame {
 	KV_CHECKSUM = 27,  /* group u64 -> applied slot u64 | crc u64 */
 	KV_ADMIN = 28,	   /* group u64 | tsm command (CLOSE, FLOOR): proposed as it is */
 	KV_WATCH = 29,	   /* group u64 | kv_watch_request -> version u64, once it is another one;
-			    * ERR_TIMEOUT after the wait. Nodes that do not know it: ERR_UNSUPPORTED */
+			    * ERR_TIMEOUT after the wait. Nodes that do not know it: ERR_UNSUPPORTED.
+			    * Or group u64 | kv_feed_request: kv/feed_wire.h */
 	KV_KEEP = 30,	   /* the same, and replies to writes wait: kv/replica/replica_keep.c */
 	KV_LEASED = 31, /* group u64 | kv_leased | the body of a KV_READ or KV_EXEC, or none -> the
 			 * answer to that. Nodes that do not know it: ERR_UNSUPPORTED */

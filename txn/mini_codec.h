@@ -22,6 +22,8 @@
 #define PART_CLAIMS    128u /* in no part: tsm_read_claims */
 #define PART_USAGE     1024u /* in no part: tsm_read_usage */
 #define PART_QUERY     2048u /* in no part: tsm_read_query */
+#define PART_STORED    4096u /* in no part: tsm_read_stored */
+#define PART_LOCKED    8192u /* in no part: tsm_read_locked_names */
 
 /* A decoded part. The arrays are kept from one decoding to the next; slices point into the body. */
 struct part {

@@ -136,6 +136,7 @@ struct txn_mini {
 	bool no_deadline; /* for txn_executor.exec: the client's timeout does not apply */
 	bool keeps_interrupt; /* the fiber stays interrupted even if exec returns the store's answer */
 	bool direct;	  /* the store itself must answer, not the memory of a claim's holder */
+	bool settled;	  /* for the executor of kv/feed.h: the read waits for locks */
 	/* Not 0: a prefetch that expects a reply of this size, and leases only what it reads. */
 	uint32_t prefetch_bytes;
 	/* Not 0: it runs under the claims of this session, which must cover all its keys. */

@@ -8,6 +8,7 @@
 #include "kv/ask.h"
 #include "kv/client/client_internal.h"
 #include "kv/client/pusher.h"
+#include "kv/feed_wire.h"
 #include "net/net.h"
 #include "txn/machine/tsm.h"
 
@@ -499,6 +500,8 @@ static int try_nodes(struct attempt *a, uint8_t type, struct slice request, stru
 		} else if (e.err == 0) {
 			a->c->leader[a->group] = a->node;
 			a->c->refused_ns = 0;
+			if (e.leader == KV_FEED_SUBSCRIBED)
+				a->c->subscribed_ns = env_mono_ns(a->c->cfg.env);
 			*body = e.body;
 			return 0;
 		} else {
@@ -569,7 +572,8 @@ int kv__call_node(struct kv_client *c, const struct kv_call *call, uint32_t node
 	struct attempt a = {.c = c,
 			    .group = call->group,
 			    .node = node,
-			    .timeout_ns = ATTEMPT_NS_MIN,
+			    .late = call->answer_ns > 0,
+			    .timeout_ns = ATTEMPT_NS_MIN + call->answer_ns,
 			    .deadline_ns = deadline_ns};
 	struct kv_envelope e;
 	int err = call_node(&a, call->type, call->request, reply);

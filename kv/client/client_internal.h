@@ -77,6 +77,8 @@ struct kv_client {
 	uint64_t full_until_ns; /* till then ERR_NOSPACE is final at once */
 	uint64_t freed_ns;	/* by then, the sums of volumes show its last delete */
 
+	uint64_t subscribed_ns; /* when an answer last told of subscribers; or 0 */
+
 	uint64_t max_stale_ns; /* client_stale.c; 0: off */
 	uint32_t stale_node;   /* is asked first */
 
@@ -136,6 +138,7 @@ struct kv_call {
 	struct slice request;
 	struct slice rest[2]; /* of the request, for kv__call; may be empty */
 	size_t reply_bytes;   /* an estimate; 0: few */
+	uint64_t answer_ns;   /* for kv__call_node: the node may hold its answer back for so long */
 	bool urgent;	      /* see struct kv_request */
 	struct kv_blocks *ahead; /* from kv__ahead_take; may be NULL */
 };

@@ -8,6 +8,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/engine/engine_patch.h"
+#include "kv/feed_wire.h"
 #include "kv/lease_wire.h"
 #include "kv/replica/apply_epoch.h"
 #include "kv/replica/apply_gaps.h"
@@ -31,6 +32,7 @@ struct kv_apply {
 	struct tsm *tsm;
 	struct apply_watch watch;
 	struct buf *written; /* takes a wish for each key that the running job writes; or NULL */
+	struct buf *hints;   /* takes each inode and name that it writes; or NULL */
 	bool leading;
 	struct paxos_epoch epoch;
 	struct buf history; /* as stored */
@@ -79,6 +81,7 @@ void kv_job_free(struct kv_job *job)
 	buf_release(&job->out);
 	buf_release(&job->wishes);
 	buf_release(&job->facts);
+	buf_release(&job->written);
 	buf_release(&job->roster);
 	buf_release(&job->scrub);
 	buf_release(&job->history);
@@ -159,6 +162,8 @@ static void wrote(void *ctx, struct slice key)
 	uint64_t object;
 
 	apply_watch_wrote(&a->watch, key);
+	if (a->hints && (key.len == 0 || kv_hint_is_about(key)))
+		enc_bytes(a->hints, key);
 	if (a->written && kv_lease_key(key, &object) && !tsm_is_claimed(a->tsm, key, (struct slice){0}))
 		kv_wish_encode(a->written, &(struct kv_wish){.key = key});
 }
@@ -561,8 +566,9 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 				   once */
 			tsm_count_volumes(a->tsm, a->born || kv_has(a->epoch.level, KV_FEATURE_VOLUMES));
 		a->written = job->kind == KV_JOB_ENTRY && job->surveys ? &job->wishes : NULL;
+		a->hints = job->kind == KV_JOB_ENTRY && job->hints ? &job->written : NULL;
 		job->err = execute(a, job, now_ns);
-		a->written = NULL;
+		a->written = a->hints = NULL;
 		tell_roster(a, job);
 		err = damage(a);
 		if (err)

@@ -108,6 +108,7 @@ struct kv_job {
 		struct {
 			struct paxos_entry *entry;  /* a reference */
 			bool surveys;		    /* `facts` gets the keys that it writes */
+			bool hints;		    /* `written` gets its inodes and names */
 			struct engine_check *check; /* of the range in `scrub`; or NULL */
 			uint64_t apply_ns;	    /* the driver's: how long the entry took */
 		};
@@ -134,6 +135,7 @@ struct kv_job {
 	uint64_t deadline_ns; /* next tick of the state machine */
 	uint64_t clock_ns;    /* the group's largest stamp; 0 after a fatal job */
 	struct buf out, facts;
+	struct buf written; /* keys, as by enc_bytes; an empty one: the group has given up places */
 	struct buf roster; /* of meta, if the job may have changed it */
 	struct buf scrub;  /* the entry's CHECK command; of KV_JOB_LEADING: the one applied last */
 	struct buf history; /* of the state, if kv_job_shows_state() */

@@ -183,7 +183,7 @@ void kv_replica_read_stale(struct kv_replica *r, const struct kv_caller *c, stru
 void kv_replica_leased(struct kv_replica *r, const struct kv_caller *c, struct slice body,
 		       const struct kv_time *t);
 /* @body: kv_watch_request. Answered with the key's version (kv_watch_reply) when it is another one, by a
- * read, with ERR_TIMEOUT when the wait is over, ERR_BUSY when too many wait. */
+ * read, with ERR_TIMEOUT when the wait is over, ERR_BUSY when too many wait. Or a kv_feed_request. */
 void kv_replica_watch(struct kv_replica *r, const struct kv_caller *c, struct slice body,
 		      const struct kv_time *t);
 void kv_replica_forget(struct kv_replica *r, uint64_t conn); /* closed: its watches end, unanswered */
@@ -256,6 +256,7 @@ uint32_t kv_replica_leader(const struct kv_replica *r, uint64_t now_ns); /* 0: u
 void kv_replica_status(const struct kv_replica *r, uint64_t now_ns, struct paxos_status *out);
 int kv_replica_refused(const struct kv_replica *r, const char **why); /* 0: it may serve */
 bool kv_replica_wants_turn(const struct kv_replica *r);
+bool kv_replica_is_subscribed(const struct kv_replica *r); /* somebody uses its feed */
 void kv_replica_lease_status(const struct kv_replica *r, uint64_t now_ns, struct kv_lease_status *sum,
 			     struct kv_lessor_totals *totals); /* adds to both */
 

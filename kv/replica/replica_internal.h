@@ -139,6 +139,10 @@ struct kv_replica {
 	TAILQ_HEAD(, keeper) keepers_awaited; /* by time */
 	bool ending;
 
+	/* the feed: replica_feed.c */
+	struct kv_ring *ring; /* while somebody subscribes */
+	uint64_t hints;	      /* that any ring has got */
+
 	/* leases: replica_lease.c */
 	struct kv_lessor *lessor; /* while leading */
 	uint64_t grants_max, quiet_until_ns;
@@ -278,6 +282,18 @@ void kv__watch_turn(struct kv_replica *r, const struct kv_time *t);
 void kv__watch_tick(struct kv_replica *r, const struct kv_time *t);
 uint64_t kv__watch_deadline(const struct kv_replica *r);
 void kv__watch_fail(struct kv_replica *r, int err); /* after kv__read_fail */
+
+/* ---- replica_feed.c: all but the first two need a ring ---- */
+void kv__feed_call(struct kv_replica *r, const struct kv_caller *c, struct slice body,
+		   const struct kv_time *t);
+bool kv__feed_is_due(const struct kv_replica *r);
+void kv__feed_turn(struct kv_replica *r, const struct kv_time *t);
+void kv__feed_done(struct kv_replica *r, const struct kv_job *job);
+void kv__feed_role(struct kv_replica *r, const struct kv_time *t); /* or the leader has changed */
+void kv__feed_tick(struct kv_replica *r, const struct kv_time *t);
+uint64_t kv__feed_deadline(const struct kv_replica *r);
+void kv__feed_forget(struct kv_replica *r, uint64_t conn);
+void kv__feed_fail(struct kv_replica *r, int err);
 
 /* ---- replica_cells.c ---- */
 struct cell_set *kv__cells_take(struct kv_replica *r, struct paxos_entry *e); /* NULL: none */

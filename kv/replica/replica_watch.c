@@ -14,6 +14,7 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/feed_wire.h"
 #include "kv/replica/replica_internal.h"
 #include "kv/wire.h"
 
@@ -238,6 +239,10 @@ void kv_replica_watch(struct kv_replica *r, const struct kv_caller *c, struct sl
 	int err = kv_watch_request_decode(body, &q);
 
 	r->watch_calls += r->leading;
+	if (kv_feed_is_request(body)) {
+		kv__feed_call(r, c, body, t);
+		return;
+	}
 	if (!err && r->refused)
 		err = ERR_AMNESIA;
 	else if (!err && !r->leading)
@@ -257,6 +262,8 @@ void kv_replica_forget(struct kv_replica *r, uint64_t conn)
 
 	if (r->lessor)
 		kv_lessor_closed(r->lessor, conn);
+	if (r->ring)
+		kv__feed_forget(r, conn);
 	RB_FOREACH_SAFE(w, watch_tree, &r->watches, next) {
 		k = w->key;
 

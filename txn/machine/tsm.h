@@ -359,6 +359,13 @@ void tsm_request_proposed(struct tsm *t, struct slice command, uint64_t now_ns);
  * the read goes on as a command of the log, which may also end in ERR_BUSY or ERR_ABORTED. */
 void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns);
 
+/* Bodies for tsm_read that pass all claims, never wait and log nothing. Released nodes: ERR_PROTO.
+ * The first reads @part from the applied state. If it is @settled, a lock gives ERR_BUSY. */
+void tsm_read_stored(struct buf *out, bool settled, struct slice part);
+/* Lists the dentries that prepared transactions write, as far as its limit allows. */
+void tsm_read_locked_names(struct buf *out);
+int tsm_locked_names_decode(struct slice reply, void (*fn)(void *ctx, struct slice key), void *ctx);
+
 /* May a prepared or waiting transaction, a claimant or the next owner write @key, or
  * [@key, @to) if @to is not empty? */
 bool tsm_write_pending(struct tsm *t, struct slice key, struct slice to);

@@ -581,6 +581,7 @@ void txn__unlock(struct tsm *t, struct tx *tx);
 void txn__changed(struct tsm *t); /* data has changed: references may lead elsewhere */
 /* Does anybody, or any piece, hold or await a lock in the places [@from, @to)? */
 bool txn__places_locked(struct tsm *t, uint32_t from, uint32_t to, bool by_pieces);
+struct lock_point *txn__point_first(struct tsm *t);
 struct lock_point *txn__point_next(struct lock_point *p);
 
 /* ---- tsm_ranges.c ---- */

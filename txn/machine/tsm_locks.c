@@ -449,6 +449,11 @@ void txn__changed(struct tsm *t)
 	}
 }
 
+struct lock_point *txn__point_first(struct tsm *t)
+{
+	return RB_MIN(lock_points, &t->points);
+}
+
 struct lock_point *txn__point_next(struct lock_point *p)
 {
 	return RB_NEXT(lock_points, NULL, p);

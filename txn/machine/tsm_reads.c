@@ -1,7 +1,7 @@
 /* Local reads: the driver has made sure that this replica's state is current. A read meets the
  * locks of transactions that may have been decided already (X and I), so it waits for them; and
  * when that takes long it is proposed and stands in line for its S locks as any command does. */
-#include "txn/machine/tsm_seal_internal.h"
+#include "txn/machine/tsm_subscribed.h"
 
 #define PROPOSAL_ROOM 1024u /* what a proposal puts around the part: its home key above all */
 
@@ -45,6 +45,16 @@ void txn__read_refuse(struct tsm *t, uint64_t token, int status)
 	buf_release(&reply);
 }
 
+struct tx *txn__read_blocker(struct tsm *t)
+{
+	if (t->lock_count == 0)
+		return NULL;
+	t->claims.local = true;
+	txn__wants(t, false);
+	t->claims.local = false;
+	return txn__blocker(t, NULL, txn_id_of(0, 0), 0, true);
+}
+
 /* t->part is its part. True: answered, or parked. */
 static bool try_read(struct tsm *t, uint64_t token, struct slice part, struct tx **blocker)
 {
@@ -59,14 +69,9 @@ static bool try_read(struct tsm *t, uint64_t token, struct slice part, struct tx
 			txn__read_refuse(t, token, status);
 		return true;
 	}
-	if (t->lock_count) {
-		t->claims.local = true;
-		txn__wants(t, false);
-		t->claims.local = false;
-		*blocker = txn__blocker(t, NULL, txn_id_of(0, 0), 0, true);
-		if (*blocker)
-			return false;
-	}
+	*blocker = txn__read_blocker(t);
+	if (*blocker)
+		return false;
 	(void)txn__evaluate_read(t);
 	txn__changes_drop(t);
 	if (t->err == ERR_NOMEM) { /* the read's trouble, not the machine's: nothing was changed */
@@ -111,6 +116,10 @@ static bool read_otherwise(struct tsm *t, uint64_t token, struct slice body)
 		status = txn__holdings_export(t, &d);
 	else if (kind == PART_USAGE)
 		status = txn__usage_export(t, &d);
+	else if (kind == PART_STORED)
+		status = txn__stored_export(t, &d);
+	else if (kind == PART_LOCKED)
+		status = txn__locked_export(t, &d);
 	else
 		return false;
 	if (t->err == ERR_NOMEM || (!status && !buf_ok(&t->reply))) { /* the read's trouble */

@@ -229,6 +229,11 @@ struct fs {
 		bool unproven;		 /* the predecessor's session is not renewed yet */
 		struct fiber_cond resumed;
 	} handover;
+	struct { /* notify/README.md */
+		struct fs_tracker *tracker; /* that skips this file system's own changes; or NULL */
+		struct buf closes;	    /* notices that wait to be sent */
+		bool has_closer, has_repeater;
+	} notify;
 	struct fiber_group tasks; /* the argument of each member is its struct fs_task */
 	bool closing;
 	bool abandoned; /* closing was interrupted: nothing is asked of the store any more */

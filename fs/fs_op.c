@@ -2,6 +2,7 @@
 #include "base/trace.h"
 #include "base/u64.h"
 #include "fs/names/spread.h"
+#include "fs/notify/notices.h"
 #include "fs/quota.h"
 
 #define BACKOFF_FREE  3u /* conflicts before the first wait */
@@ -94,6 +95,7 @@ int fs__op_exec(struct fs_op *op)
 	struct fs *fs = op->fs;
 	uint64_t epoch = fs->epoch;
 	bool writes = op->m.mut_count > 0;
+	struct fs_tracker *tracker;
 	int err = 0;
 
 	if (writes && op->m.purpose == TXN_FOR_PROGRAM)
@@ -104,9 +106,16 @@ int fs__op_exec(struct fs_op *op)
 		err = op->session ? ERR_SESSION : ERR_ABORTED;
 	if (err)
 		return err;
+	tracker = writes && op->m.purpose == TXN_FOR_PROGRAM ? fs->notify.tracker : NULL;
+	if (tracker)
+		fs__tracker_before(tracker, &op->m);
 	fs->handover.writes += writes;
 	err = exec(op);
 	fs->handover.writes -= writes;
+	if (tracker && tracker == fs->notify.tracker)
+		fs__tracker_after(tracker, &op->m, err ? NULL : &op->r);
+	if (writes)
+		fs__notice_writers(fs);
 	return err;
 }
 

@@ -159,6 +159,7 @@ static void fs_free(struct fs *fs)
 	mem_free(fs->prefetch);
 	fs__spread_free(fs);
 	mem_free(fs->pending.losses);
+	buf_release(&fs->notify.closes);
 	mem_free(fs);
 }
 

@@ -1,4 +1,5 @@
 /* Nodes (inodes that this mount holds open or is busy with) and open files. */
+#include "fs/notify/notices.h"
 #include "fs/pending/pending.h"
 #include "fs/data/read_ahead.h"
 
@@ -106,6 +107,7 @@ struct fs_file *fs__file_new(struct fs *fs, struct fs_node *n, unsigned flags)
 	LIST_INSERT_HEAD(&fs->files, f, link);
 	fs->stats.open_files++;
 	fs->writers += (flags & FS_O_WRITE) != 0;
+	fs__notice_writers(fs);
 	return f;
 }
 
@@ -162,6 +164,8 @@ void fs_file_close(struct fs_file *f)
 	n->writers -= (f->flags & FS_O_WRITE) != 0;
 	fs->stats.open_files--;
 	fs__pending_close(f);
+	if (f->flags & FS_O_WRITE)
+		fs__notice_closed(fs, n->ino);
 	fs__hold_unused(fs, n);
 	fs__node_put(fs, n);
 	mem_free(f->lockers);

@@ -41,6 +41,7 @@ struct kv_one {
 	struct fs_default inherit; /* of the parent */
 	struct fs_victim victim;
 	bool not_now;	      /* the victim is not deleted with its name */
+	fs_ino made;	      /* by the last try of a put, if the name was absent */
 	uint64_t fresh;	      /* counter value in hand for a new inode or data id */
 	uint64_t staged;      /* data id under which `data` is stored already */
 	bool is_placed;	      /* `away` is decided */

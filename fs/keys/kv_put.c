@@ -1,6 +1,7 @@
 /* Putting a value: a new file, or other contents for one that is there. */
 #include "fs/keys/kv_items.h"
 #include "fs/names/spread.h"
+#include "fs/notify/notices.h"
 
 static fs_ino fresh_at(const struct kv_one *one, uint64_t number)
 {
@@ -209,6 +210,7 @@ static int add_new(struct fs_op *op, struct kv_set *s, struct kv_one *one, struc
 	}
 	fs__put_dentry(op, &one->n, ino, rec.type, one->n.tie);
 	fs__put_inode(op, ino, &rec, (struct slice){0});
+	one->made = ino;
 	return 0;
 }
 
@@ -293,6 +295,7 @@ void fs__kv_put_done(struct kv_set *s, struct kv_one *one)
 {
 	one->staged = 0;
 	one->fresh = 0;
+	fs__notice_done(s->fs, one->n.present ? one->ino : one->made);
 	if (one->n.present)
 		fs__hint_inode_drop(s->fs, one->ino);
 	if (one->old_data)

@@ -1,5 +1,6 @@
 /* From a view's entries to one transaction: conditions on what it has used, and its changes. */
 #include "base/u64.h"
+#include "fs/notify/notices.h"
 #include "fs/rights/acl.h"
 #include "fs/quota.h"
 #include "fs/view/view_internal.h"
@@ -596,6 +597,8 @@ static int commit_locked(struct fs_view *v, const struct fs_view_report *r)
 	build(&k, &op);
 	err = send_commit(&k, &op, r);
 	v->live->holds->unreaped |= err == ERR_OUTCOME;
+	if (!err)
+		fs__notice_commit(v->live, &op.m);
 	mem_free(k.unlocked.conds);
 	fs__op_end(&op);
 	if (err)

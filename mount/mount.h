@@ -41,6 +41,8 @@ struct mount_options {
 	uint32_t store_owner; /* the user who runs a local store; UINT32_MAX: not given */
 	uint32_t txn_memory_mib; /* of one view */
 	uint32_t txn_max;	 /* views of one user */
+	char **notify;		 /* owned, with its paths: the trees whose watchers get events */
+	uint32_t notify_count, notify_max;
 	char *snapshot;	       /* owned; the name of the one to mount, or NULL */
 	char *subdir;	       /* owned; the path of the directory to show as the root, or NULL */
 	char *control_dir;     /* owned; or NULL */

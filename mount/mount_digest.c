@@ -6,6 +6,7 @@
 #include "mount/fence/mount_fence.h"
 #include "mount/mount_calls.h"
 #include "mount/mount_row.h"
+#include "mount/notify/mount_notify.h"
 #include "mount/views/mount_views.h"
 
 #define ANSWER_NS (300 * NS_PER_MS)
@@ -102,6 +103,7 @@ const struct digest *mount__digest(struct mount *mt)
 		c->lost_ns = g->now_ns;
 	g->lost = mount__queue_lost(mt);
 	g->lost_age_ns = g->now_ns - c->lost_ns;
+	g->notify_full = fs_ino_shown(mount__notify_full(mt));
 	mount__mapped_put(c, g);
 	mount__views_count(mt, g->txns);
 	return g;
@@ -143,7 +145,8 @@ static void reporter_main(void *arg)
 			due_ns = 0;
 		if (mount__fence_report(mt))
 			due_ns = 0;
-		if (!c->digest.idle || now >= due_ns || c->digest.lost != mount__queue_lost(mt)) {
+		if (!c->digest.idle || now >= due_ns || c->digest.lost != mount__queue_lost(mt) ||
+		    c->digest.notify_full != fs_ino_shown(mount__notify_full(mt))) {
 			tell(mt, TRIES);
 			due_ns = c->digest.idle ? now + DIGEST_IDLE_NS : 0;
 		}

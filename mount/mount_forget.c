@@ -38,6 +38,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "mount/mount_pins.h"
+#include "mount/notify/mount_notify.h"
 
 #define NOTIFY_PRUNE	  9 /* FUSE_NOTIFY_PRUNE of <linux/fuse.h> */
 #define BATCH_MAX	  MOUNT_FORGET_MAX
@@ -209,7 +210,9 @@ void mount__inodes_describe(const struct mount *mt, char *out, size_t size)
 	uint64_t count = mount__inodes_count(mt->inodes), bytes = mount__inodes_bytes(mt->inodes);
 	struct kv_client_stats s = {0};
 	struct fs_stats fs = {0};
+	uint64_t entries, replays, failures;
 
+	mount__notify_count(mt, &entries, &replays, &failures);
 	if (mt->fs && !mt->closing)
 		fs_stats_get(mt->fs, &fs);
 	if (mt->client)
@@ -221,11 +224,12 @@ void mount__inodes_describe(const struct mount *mt, char *out, size_t size)
 		 " recalls %" PRIu64 " reads %" PRIu64 " writes %" PRIu64 " claims %" PRIu64
 		 " queued_bytes %" PRIu64 " claims_taken %" PRIu64 " claims_wanted %" PRIu64
 		 " claims_refused %" PRIu64 " claim_batches %" PRIu64 " dropped_changes %" PRIu64
-		 " deleted_files %" PRIu64 " kept_names %" PRIu64 " wrong_names %" PRIu64,
+		 " deleted_files %" PRIu64 " kept_names %" PRIu64 " wrong_names %" PRIu64
+		 " notify_entries %" PRIu64 " replays %" PRIu64 " failed_replays %" PRIu64,
 		 count, bytes, count ? bytes / count : 0, mt->cfg->options->max_inodes,
 		 mt->forget ? mt->forget->batches : 0, mt->forget ? mt->forget->asked : 0,
 		 mt->forget ? mt->forget->refused : 0, s.lease_objects, s.lease_bytes, s.lease_hits,
 		 s.lease_recalls, s.reads, s.execs, fs.claims, fs.queued_bytes, fs.claims_taken,
 		 fs.claims_wanted, fs.claims_refused, fs.batches, fs.dropped_changes, fs.unreaped,
-		 mt->names.given, mt->names.waits);
+		 mt->names.given, mt->names.waits, entries, replays, failures);
 }

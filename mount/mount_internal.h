@@ -36,7 +36,7 @@
 #define MOUNT_ROOT_NS	  (1500 * NS_PER_MS)
 #define MOUNT_ROOT_AGAIN_NS (100 * NS_PER_MS) /* the next looks, until there is an answer again */
 
-#define MOUNT_STATS_MAX	  768u		/* bytes of mount__inodes_describe */
+#define MOUNT_STATS_MAX	  896u		/* bytes of mount__inodes_describe */
 #define MOUNT_STATS_XATTR "paxfs.mount" /* of the root: that line; in no list of names */
 
 struct mount_inval; /* mount_inval.c: dropping the kernel's cached pages, from a thread of its own */
@@ -116,6 +116,7 @@ struct mount {
 	struct mount_inval *pools[MOUNT_POOLS];
 	struct mount_inodes *inodes;
 	struct mount_dentries *dentries; /* mount_dentries.h */
+	struct mount_notify *notify;	 /* mount_notify.h; NULL without that option */
 	struct mount_forget *forget; /* mount_forget.c */
 	struct mount_lock_user *lock_users; /* mount_locks.c */
 	struct mount_fence *fence;	    /* mount_fence.h */
@@ -228,6 +229,7 @@ struct mount_request {
 	struct fuse_buf buf; /* mem owned */
 	uint32_t slot;	     /* of the shared state */
 	bool large;	     /* mem is one of the large buffers */
+	uint32_t pretended;  /* the opcode of a replayer's request; else 0 */
 	bool kills_setgid;   /* a SETXATTR, by the kernel's judgement of its caller */
 	uint64_t serial;	 /* this and the next: mount_late.c */
 	uint64_t writes_back;	 /* pages of this node; or 0 */
@@ -274,6 +276,8 @@ extern const struct fuse_lowlevel_ops mount__ops;
  * fiber. */
 struct fs *mount__fs_of(fuse_req_t req);
 struct fs *mount__fs(fuse_req_t req); /* the same file system, and nothing else */
+void mount__stat_of(const struct fs_attr *a, struct stat *st);
+void mount__reply_entry_once(fuse_req_t req, const struct fs_attr *a); /* without timeouts */
 unsigned mount__open_flags(int flags); /* FS_O_* */
 void mount__reply_err(fuse_req_t req, int err); /* a code of base/err.h */
 int mount__errno_told(fuse_req_t req,

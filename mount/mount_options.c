@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/parse.h"
 #include "base/timeouts.h"
+#include "fs/notify/fs_tracker.h"
 #include "mount/mount_internal.h"
 #include "mount/mount_remount.h"
 
@@ -32,6 +33,7 @@ void mount_options_default(struct mount_options *o, bool root)
 				    .data_cache_mib = 64,
 				    .txn_memory_mib = 256,
 				    .txn_max = 64,
+				    .notify_max = FS_TRACKER_ENTRIES,
 				    .max_inodes = 1000000};
 }
 
@@ -44,6 +46,10 @@ void mount_options_release(struct mount_options *o)
 	mem_free(o->control_dir);
 	mem_free(o->snapshot);
 	mem_free(o->subdir);
+	while (o->notify_count > 0)
+		mem_free(o->notify[--o->notify_count]);
+	mem_free(o->notify);
+	o->notify = NULL;
 	o->subdir = NULL;
 	o->fsname = o->kernel = o->key_file = o->metrics = o->control_dir = o->snapshot = NULL;
 }
@@ -187,6 +193,7 @@ static const struct number numbers[] = {
 	MEBIBYTES("data_cache", data_cache_mib, 4, 1048576),
 	MEBIBYTES("txn_memory", txn_memory_mib, 1, 1048576),
 	NUMBER("txn_max", txn_max, 1, 4096),
+	NUMBER("notify_max", notify_max, 1, UINT32_MAX),
 };
 
 _Static_assert(KV_SESSION_NS_MIN == 5 * NS_PER_S && KV_SESSION_NS_MAX == 3600 * NS_PER_S,
@@ -238,6 +245,30 @@ static int set_cache(struct mount_options *o, const char *value, struct msg *m)
 	return mode < 0 ? ERR_USAGE : 0;
 }
 
+static bool has_notify(const struct mount_options *o, const char *path)
+{
+	for (uint32_t i = 0; i < o->notify_count; i++)
+		if (strcmp(o->notify[i], path) == 0)
+			return true;
+	return false;
+}
+
+static int add_notify(struct mount_options *o, const char *path, struct msg *m)
+{
+	char *within = mem_must_printf("/%s/", path);
+	bool leaves = strstr(within, "/../") != NULL;
+
+	mem_free(within);
+	if (!path[0] || leaves)
+		return msg_set(m, ERR_USAGE,
+			       "option notify needs a path inside the mount, without \"..\"");
+	if (has_notify(o, path))
+		return 0;
+	o->notify = mem_must_realloc(o->notify, (o->notify_count + 1) * sizeof(*o->notify));
+	o->notify[o->notify_count++] = mem_must_strdup(path);
+	return 0;
+}
+
 static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 {
 	for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++) {
@@ -260,6 +291,8 @@ static int parse_one(struct mount_options *o, const char *item, struct msg *m)
 	}
 	if (strcmp(item, "cache") == 0 || strncmp(item, "cache=", 6) == 0)
 		return set_cache(o, item[5] ? item + 6 : "", m);
+	if (strcmp(item, "notify") == 0 || strncmp(item, "notify=", 7) == 0)
+		return add_notify(o, item[6] ? item + 7 : "/", m);
 	if (take_text(item, "control_dir=", &o->control_dir))
 		return check_control_dir(o->control_dir, m);
 	if (take_text(item, "snapshot=", &o->snapshot))
@@ -343,6 +376,9 @@ int mount_options_parse(struct mount_options *o, const char *list, struct msg *m
 	if (!err && o->kernel_leases && (o->no_lease || o->cache_close || o->exported))
 		return msg_set(m, ERR_USAGE, "options kernel_leases and %s exclude each other",
 			       o->no_lease ? "nolease" : o->exported ? "export" : "cache=close");
+	if (!err && o->notify_count && (o->snapshot || o->entry_timeout_ns))
+		return msg_set(m, ERR_USAGE, "options notify and %s exclude each other",
+			       o->snapshot ? "snapshot" : "entry_timeout");
 	if (!err && o->no_spread && o->spread_all)
 		return msg_set(m, ERR_USAGE, "options nospread and spreadall exclude each other");
 	if (!err && o->exported && o->idmap)
@@ -377,7 +413,8 @@ static bool same_options(const struct mount_options *a, const struct mount_optio
 		if (memcmp(x + numbers[i].offset, y + numbers[i].offset, size) != 0)
 			return false;
 	}
-	return a->cache_close == b->cache_close && a->cache_fsync == b->cache_fsync &&
+	return a->notify_count == b->notify_count && a->cache_close == b->cache_close &&
+	       a->cache_fsync == b->cache_fsync &&
 	       a->noatime == b->noatime && a->strictatime == b->strictatime && a->sync == b->sync &&
 	       a->dirsync == b->dirsync && a->has_session_timeout == b->has_session_timeout &&
 	       same_text(a->snapshot, b->snapshot) && same_text(a->subdir, b->subdir) &&

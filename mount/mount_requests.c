@@ -18,6 +18,7 @@
 #include "mount/handover/mount_pause.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_calls.h"
+#include "mount/notify/mount_notify.h"
 #include "mount/views/mount_views.h"
 
 #define LARGE_BYTES (WRITE_SIZE_MAX + 4096u) /* the largest WRITE, with its headers */
@@ -181,8 +182,11 @@ static void request_done(struct mount_request *r)
 		fiber_cond_broadcast(&mt->drained);
 }
 
+/* libfuse takes each request of the replayer for a READLINK, which has no arguments. */
 static void run_operation(struct mount_request *r)
 {
+	struct fuse_in_header *h = r->buf.mem;
+
 	mount__evict_before_request(r);
 	if (r->view)
 		mount__view_use(r->view, &r->use);
@@ -190,11 +194,24 @@ static void run_operation(struct mount_request *r)
 	mount__shorten_setxattr(r);
 	mount__call_begin(r);
 	mount__answer_begin(r);
+	if (r->pretended)
+		h->opcode = FUSE_READLINK;
 	fuse_session_process_buf(r->mount->session, &r->buf);
 	mount__answer_sent(r);
 	mount__call_end(r);
 	if (r->view)
 		mount__view_done(r->view, &r->use);
+}
+
+static enum mount_route route(struct mount_request *r, int *errnum)
+{
+	switch (mount__pretence(r, errnum)) {
+	case PRETENCE_REFUSED: return ROUTE_REFUSED;
+	case PRETENCE_ANSWER:
+		r->pretended = ((const struct fuse_in_header *)r->buf.mem)->opcode;
+		return ROUTE_OPS;
+	default: return mount__route(r, errnum);
+	}
 }
 
 static void request_main(void *arg)
@@ -203,7 +220,7 @@ static void request_main(void *arg)
 	int errnum = 0;
 
 	r->fiber = fiber_self();
-	switch (mount__route(r, &errnum)) {
+	switch (route(r, &errnum)) {
 	case ROUTE_OPS: run_operation(r); break;
 	case ROUTE_CONTROL: mount__control_serve(r); break;
 	case ROUTE_REFUSED: mount__reply_errno(r, mount__errno_sparing(r, errnum)); break;

@@ -33,6 +33,7 @@
 #include "mount/mount_pins.h"
 #include "mount/mount_refusal.h"
 #include "mount/mount_type.h"
+#include "mount/notify/mount_notify.h"
 #include "mount/views/mount_views.h"
 #include "net/offload.h"
 
@@ -88,6 +89,7 @@ static void drain_main(void *arg)
 	while (mt->request_count > 0)
 		fiber_cond_wait_uninterruptible(&mt->drained);
 	env_timer_cancel(loop_env(mt->loop), &mt->hurry);
+	mount__notify_stop(mt);
 	mount__flush_last(mt);
 	mount__metrics_stop(mt);
 	mount__views_stop(mt);
@@ -211,10 +213,11 @@ static char *libfuse_options(const struct mount_config *cfg, bool is_standby)
 {
 	const struct mount_options *o = cfg->options;
 	char *name = escape_commas(o->fsname ? o->fsname : cfg->endpoints), *out;
+	bool is_read_only = (o->read_only && !o->notify_count) || is_standby; /* mount__notify_protect */
 
 	out = mem_must_printf(
 		"fsname=%s,subtype=paxfs%s%s%s%s%s%s%s%s%s%s%s", name,
-		o->subdir ? MOUNT_TYPE_SUBDIR : "", o->read_only || is_standby ? ",ro" : ",rw",
+		o->subdir ? MOUNT_TYPE_SUBDIR : "", is_read_only ? ",ro" : ",rw",
 		o->allow_other ? ",allow_other" : "",
 		o->default_permissions ? ",default_permissions" : "", o->suid ? ",suid" : ",nosuid",
 		o->dev ? ",dev" : ",nodev", o->exec ? "" : ",noexec", o->noatime ? ",noatime" : "",
@@ -317,7 +320,8 @@ static int mount_session(struct mount *mt)
 	mount__watchdog_start(mt);
 	anchor_link_hold(mt->cfg->anchor, fuse_session_fd(mt->session), mt->state->fd, mt->device,
 			 mt->cfg->options->session_ns);
-	return mount__session_serve(mt);
+	err = mount__notify_protect(mt);
+	return err ? err : mount__session_serve(mt);
 }
 
 /* Told once INIT has been answered: from then on calls on the mount are served. The fiber of INIT
@@ -345,6 +349,8 @@ static int mount_first(struct mount *mt)
 {
 	int err = mount__connect_first(mt);
 
+	if (!err)
+		err = mount__notify_start(mt);
 	if (!err && mt->asked_to_stop)
 		err = msg_set(mt->msg, ERR_INTERRUPTED, "%s", err_text(ERR_INTERRUPTED));
 	if (!err && mt->cfg->replaces_dead && !mount_detach_dead(mt->cfg->mountpoint))

@@ -38,7 +38,7 @@ _paxfs_mount_options() {
 	mapfile -t COMPREPLY < <(compgen -P "$before" -W "ro rw noatime relatime timeout= allow_other
 		subdir= export snapshot= strictatime max_inodes= txn_memory= txn_max= control_dir=
 		cache=fsync cache=close cache=strict slow= nolease lease_cache= entry_timeout= attr_timeout=
-		nospread spreadall kernel_leases
+		nospread spreadall kernel_leases notify notify= notify_max=
 		default_permissions suid nosuid dev nodev exec noexec fsname= max_background= locallocks
 		session_timeout= readahead= data_cache= keyfile= store_owner= metrics= filefence exclusive idmap debug" \
 		-- "${cur##*,}")

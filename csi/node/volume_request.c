@@ -15,7 +15,7 @@ static const char allowed[] = " cache snapshot export timeout session_timeout sl
 			      " readahead data_cache max_inodes txn_memory txn_max control_dir noprune"
 			      " atime noatime nodiratime relatime strictatime exec noexec sync async"
 			      " dirsync ro rw nosuid nodev allow_other defaults _netdev filefence"
-			      " exclusive idmap nospread spreadall kernel_leases ";
+			      " exclusive idmap nospread spreadall kernel_leases notify notify_max ";
 
 /* False: @out has only the beginning. */
 static bool copy_text(ProtobufCBinaryData text, char *out, size_t size)

@@ -86,12 +86,14 @@ struct mount_walk { /* the job's rules say when it is freed */
 };
 /* Has a thread look up each name of @path, which starts at the mount's root. */
 struct mount_walk *mount__walk_start(struct mount *mt, struct slice path);
+int mount__open_root(const struct mount *mt, bool *is_clone); /* on such a thread; or -1 */
 bool mount__walk_is_blocked(const struct mount_walk *w); /* by a lock of the kernel */
 
-/* ---- mount_in_use.c: all wait, in the fiber of a request ---- */
+/* ---- mount_in_use.c: all wait ---- */
 
-/* Does a mount or a process use a path that contains @names, such as "a/b"? True in doubt. */
-bool mount__names_in_use(struct mount *mt, bool from_root, const char *names);
+/* Does a mount or a process use a path with this entry? True in doubt. The answer comes from a search
+ * whose number is above @after: see mount_dentries.searches. */
+bool mount__entry_in_use(struct mount *mt, struct mount_name at, uint64_t after);
 /* Would a mount or a process suffer if the kernel dropped a dentry of this name? True in doubt. */
 bool mount__name_in_use(const struct mount_request *r, const char *name);
 /* Returns @errnum; or another errno, if @errnum would drop a name that is in use and not stale. */

@@ -36,18 +36,6 @@ static void send_notice(struct mount_job *job)
 					       strlen(e->name));
 }
 
-static bool is_in_use(struct mount *mt, struct mount_name at)
-{
-	const struct mount_dentry *parent = mount__dentry_find(mt, at.parent);
-	char names[2 * (FS_NAME_MAX + 1)];
-
-	if (parent && parent->key && !parent->former)
-		snprintf(names, sizeof(names), "%s/%s", mount__dentry_name(parent->key).name, at.name);
-	else
-		snprintf(names, sizeof(names), "%s", at.name);
-	return mount__names_in_use(mt, at.parent == mt->top, names);
-}
-
 /* The notice would detach the mounts below the name, and break getcwd there. */
 static void evict(struct mount *mt, fs_ino ino, struct mount_name at)
 {
@@ -57,7 +45,7 @@ static void evict(struct mount *mt, fs_ino ino, struct mount_name at)
 	e->parent = mount__live_id(mt, at.parent);
 	snprintf(e->name, sizeof(e->name), "%s", at.name);
 	at.name = e->name;
-	if (is_in_use(mt, at) || mt->stopping ||
+	if (mount__entry_in_use(mt, at, mt->dentries->searches) || mt->stopping ||
 	    ((named = mount__dentry_named(mt, at)) != NULL && named->ino != ino)) {
 		mem_free(e);
 		return;

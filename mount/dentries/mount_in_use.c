@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <linux/fuse.h>
+#include <stdio.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
@@ -146,11 +147,10 @@ static bool await_search(struct mount_job *job)
 	return done;
 }
 
-/* Joins a search that begins after this call. All who come during one search share the next. */
-static struct name_search *join_search(struct mount *mt)
+/* Joins a search that follows the first @searches. All who come during one search share the next. */
+static struct name_search *join_search(struct mount *mt, uint64_t searches)
 {
 	struct mount_dentries *all = mt->dentries;
-	uint64_t searches = all->searches;
 	struct name_search *s;
 
 	if (all->search && !await_search(all->search))
@@ -173,9 +173,10 @@ static bool lists(const struct buf *list, struct slice part)
 	return list->len > 0 && memmem(list->data, list->len, part.p, part.len);
 }
 
-bool mount__names_in_use(struct mount *mt, bool from_root, const char *names)
+/* Does a mount or a process use a path that contains @names, such as "a/b"? True in doubt. */
+static bool names_in_use(struct mount *mt, bool from_root, const char *names, uint64_t after)
 {
-	struct name_search *s = join_search(mt);
+	struct name_search *s = join_search(mt, after);
 	struct buf part = BUF_INIT;
 	struct slice anywhere;
 	bool found;
@@ -194,6 +195,18 @@ bool mount__names_in_use(struct mount *mt, bool from_root, const char *names)
 	return found;
 }
 
+bool mount__entry_in_use(struct mount *mt, struct mount_name at, uint64_t after)
+{
+	const struct mount_dentry *parent = mount__dentry_find(mt, at.parent);
+	char names[2 * (FS_NAME_MAX + 1)];
+
+	if (parent && parent->key && !parent->former)
+		snprintf(names, sizeof(names), "%s/%s", mount__dentry_name(parent->key).name, at.name);
+	else
+		snprintf(names, sizeof(names), "%s", at.name);
+	return names_in_use(mt, at.parent == mt->top, names, after);
+}
+
 bool mount__name_in_use(const struct mount_request *r, const char *name)
 {
 	const struct fuse_in_header *h = r->buf.mem;
@@ -201,7 +214,8 @@ bool mount__name_in_use(const struct mount_request *r, const char *name)
 
 	/* /proc shows neither this caller nor its mounts. The kernel keeps a view's names anyway. */
 	return (h->pid == 0 && node < NODE_PRIVATE) ||
-	       mount__names_in_use(r->mount, h->opcode == FUSE_LOOKUP && node == FUSE_ROOT_ID, name);
+	       names_in_use(r->mount, h->opcode == FUSE_LOOKUP && node == FUSE_ROOT_ID, name,
+			    r->mount->dentries->searches);
 }
 
 static int spare_in_lookup(const struct mount_request *r, const char *name, int errnum)

@@ -13,11 +13,12 @@
 #include "mount/dentries/mount_dentries.h"
 
 /* Nothing is mounted inside a clone, and it does not keep the mount busy. It needs CAP_SYS_ADMIN. */
-static int open_root(const struct mount *mt)
+int mount__open_root(const struct mount *mt, bool *is_clone)
 {
 	long fd = syscall(SYS_open_tree, AT_FDCWD, mt->cfg->mountpoint,
 			  OPEN_TREE_CLONE | AT_NO_AUTOMOUNT);
 
+	*is_clone = fd >= 0;
 	return (int)(fd >= 0 ? fd : syscall(SYS_openat, AT_FDCWD, mt->cfg->mountpoint, O_PATH));
 }
 
@@ -36,7 +37,7 @@ static int look_up_name(struct mount_walk *w, int dir, const char *name)
 /* Name by name, because the path may be longer than PATH_MAX. Returns an errno. */
 static int look_up_names(struct mount_walk *w)
 {
-	int root = open_root(w->job.mount), dir = root;
+	int root = mount__open_root(w->job.mount, &(bool){false}), dir = root;
 
 	if (root < 0 || !mount__is_at(w->job.mount, root, ""))
 		return EXDEV;

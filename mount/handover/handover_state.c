@@ -1,6 +1,7 @@
 #include "mount/handover/handover_state.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stddef.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -10,6 +11,8 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
+
+#define AREA_BYTES ((off_t)1 << 40) /* the two areas of the journal follow the first one */
 
 static const char magic[8] = "paxfsmt";
 
@@ -22,6 +25,41 @@ _Static_assert(sizeof(struct handover_chunk) <= HANDOVER_PART_BYTES, "it fits");
 static off_t end_of(uint32_t chunks)
 {
 	return ((off_t)chunks + 1) * HANDOVER_PART_BYTES;
+}
+
+/* The bytes from @end on become zeros, and the file reaches at least so far. A journal stays. */
+static int cut(const struct handover_state *s, off_t end)
+{
+	if (!s->head->journal)
+		return ftruncate(s->fd, end);
+	return fallocate(s->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, end, AREA_BYTES - end);
+}
+
+static bool write_all(int fd, struct slice bytes, off_t start)
+{
+	for (size_t at = 0; at < bytes.len;) {
+		ssize_t n = pwrite(fd, bytes.p + at, bytes.len - at, start + (off_t)at);
+
+		if (n <= 0)
+			return false;
+		at += (size_t)n;
+	}
+	return true;
+}
+
+static int read_all(int fd, off_t start, size_t len, struct buf *out)
+{
+	buf_reset(out);
+	if (buf_reserve(out, len) != 0)
+		return ERR_NOMEM;
+	while (out->len < len) {
+		ssize_t n = pread(fd, out->data + out->len, len - out->len, start + (off_t)out->len);
+
+		if (n <= 0)
+			return ERR_CORRUPT;
+		out->len += (size_t)n;
+	}
+	return 0;
 }
 
 /* NULL also if the file is too short, where a load would raise SIGBUS. */
@@ -133,8 +171,7 @@ void handover_state_unlock(struct handover_state *s)
 int handover_state_grow(struct handover_state *s)
 {
 	CHECK(s->locked && s->head->phase != HANDOVER_SAVED);
-	if (ftruncate(s->fd, end_of(s->chunk_count)) != 0 ||
-	    ftruncate(s->fd, end_of(s->chunk_count + 1)) != 0 ||
+	if (cut(s, end_of(s->chunk_count)) != 0 || cut(s, end_of(s->chunk_count + 1)) != 0 ||
 	    map_chunks(s, s->chunk_count + 1) != 0)
 		return ERR_NOMEM;
 	s->head->chunks = s->chunk_count;
@@ -146,14 +183,9 @@ int handover_state_save(struct handover_state *s, struct slice bytes)
 	off_t start = end_of(s->chunk_count);
 
 	CHECK(s->locked && s->head->phase == HANDOVER_SERVING);
-	for (size_t at = 0; at < bytes.len;) {
-		ssize_t n = pwrite(s->fd, bytes.p + at, bytes.len - at, start + (off_t)at);
-
-		if (n <= 0) {
-			(void)!ftruncate(s->fd, start);
-			return ERR_NOMEM;
-		}
-		at += (size_t)n;
+	if (!write_all(s->fd, bytes, start)) {
+		(void)cut(s, start);
+		return ERR_NOMEM;
 	}
 	s->head->saved_len = bytes.len;
 	s->head->phase = HANDOVER_SAVED;
@@ -162,25 +194,36 @@ int handover_state_save(struct handover_state *s, struct slice bytes)
 
 int handover_state_load(const struct handover_state *s, struct buf *out)
 {
-	off_t start = end_of(s->head->chunks);
-	size_t len = s->head->saved_len;
-
-	buf_reset(out);
-	if (buf_reserve(out, len) != 0)
-		return ERR_NOMEM;
-	while (out->len < len) {
-		ssize_t n = pread(s->fd, out->data + out->len, len - out->len, start + (off_t)out->len);
-
-		if (n <= 0)
-			return ERR_CORRUPT;
-		out->len += (size_t)n;
-	}
-	return 0;
+	return read_all(s->fd, end_of(s->head->chunks), s->head->saved_len, out);
 }
 
 void handover_state_mark_used(struct handover_state *s)
 {
 	CHECK(s->locked);
 	s->head->phase = HANDOVER_SERVING;
-	(void)!ftruncate(s->fd, end_of(s->chunk_count));
+	(void)cut(s, end_of(s->chunk_count));
+}
+
+static off_t area_at(uint64_t area)
+{
+	return (off_t)(1 + area % 2) * AREA_BYTES;
+}
+
+int handover_state_journal(struct handover_state *s, struct slice bytes, bool replaces)
+{
+	uint64_t was = s->head->journal, area = (was + replaces) % 2, len = replaces ? 0 : was / 2;
+
+	CHECK(s->locked && bytes.len > 0);
+	if (!write_all(s->fd, bytes, area_at(area) + (off_t)len))
+		return ERR_NOMEM;
+	s->head->journal = (len + bytes.len) * 2 + area;
+	if (replaces)
+		(void)fallocate(s->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, area_at(was),
+				AREA_BYTES);
+	return 0;
+}
+
+int handover_state_read_journal(const struct handover_state *s, struct buf *out)
+{
+	return read_all(s->fd, area_at(s->head->journal), s->head->journal / 2, out);
 }

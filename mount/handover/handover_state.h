@@ -1,6 +1,6 @@
 /* The memory that outlives a mount's server: one memfd (README.md, "The shared state").
  *
- *     head | chunk 0 | chunk 1 | ... | the bytes that an upgrade has saved
+ *     head | chunk 0 | chunk 1 | ... | the bytes that an upgrade has saved | hole | journals
  *
  * The layout is a stored format, in the byte order of the machine. It holds no pointer and no key.
  * Only the holder of the lock writes it, and may die after any store.
@@ -27,6 +27,7 @@
 #define HANDOVER_NAMES	       256u
 #define HANDOVER_MAPPED	       4096u
 #define HANDOVER_VIEW_SLOTS    4096u
+#define HANDOVER_REPLAYERS     8u
 
 enum handover_phase {
 	HANDOVER_NEW,	  /* INIT has no answer yet */
@@ -105,6 +106,9 @@ struct handover_head {
 	int32_t name_threads[HANDOVER_NAMES];	    /* mount_names.c */
 	struct handover_mapped mapped[HANDOVER_MAPPED]; /* by number; a collision forgets the other */
 	uint64_t exclusive_token;			/* of -o exclusive, which 0.5.0 refuses; or 0 */
+	/* These two: of -o notify, which 0.6.0 refuses. */
+	_Atomic uint64_t journal; /* twice its length, plus the number of its area */
+	_Atomic uint64_t replayers[HANDOVER_REPLAYERS]; /* process << 32 | thread; or 0 */
 };
 
 struct handover_state { /* one process's mapping */
@@ -128,6 +132,10 @@ int handover_state_grow(struct handover_state *s); /* by one chunk; not while it
 int handover_state_save(struct handover_state *s, struct slice bytes);	  /* SERVING -> SAVED */
 int handover_state_load(const struct handover_state *s, struct buf *out); /* changes nothing */
 void handover_state_mark_used(struct handover_state *s);		  /* SAVED -> SERVING */
+
+/* The journal is a list of bytes. A crash leaves it as it was before a call, or after it. */
+int handover_state_journal(struct handover_state *s, struct slice bytes, bool replaces);
+int handover_state_read_journal(const struct handover_state *s, struct buf *out);
 
 static inline struct handover_slot *handover_state_slot(const struct handover_state *s, uint32_t i)
 {

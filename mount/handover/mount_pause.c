@@ -21,6 +21,7 @@
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_takeover.h"
 #include "mount/mount_refusal.h"
+#include "mount/notify/mount_notify.h"
 #include "mount/views/mount_views.h"
 
 #define LOOK_NS	       NS_PER_MS
@@ -265,6 +266,8 @@ static const char *unfinished(struct mount *mt)
 		return "a transaction or a deleted snapshot is still in use: see `paxfs status`";
 	if (mt->dentries->followers.count > 0)
 		return "the search for a moved directory does not end: see `paxfs status`";
+	if (mount__notify_is_replaying(mt))
+		return "an event for file watchers does not end: see `paxfs slow`";
 	if (LIST_FIRST(&mt->queue.sockets) != mt->queue.listener)
 		return "a command is unmounting it";
 	mount__attrs_expire_all(mt);

@@ -5,12 +5,14 @@
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "fs/notify/fs_tracker.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/handover/anchor_link.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_standby.h"
 #include "mount/mount_calls.h"
 #include "mount/mount_pins.h"
+#include "mount/notify/mount_notify.h"
 #include "mount/views/mount_views.h"
 
 #define LOCK_AGAIN_NS (200 * NS_PER_US)
@@ -204,6 +206,9 @@ int mount__take_over(struct mount *mt)
 	mt->state->head->saved_version = mount__saved_version(mt);
 	mt->mounted = true;
 	mount__pins_watch(mt);
+	fs_notices_resume(mt->fs);
+	if (mount__notify_start(mt) != 0)
+		log_error("file watchers get no events from other machines: %s", mt->msg->text);
 	start_metrics(mt);
 	return 0;
 }

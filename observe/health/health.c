@@ -40,6 +40,7 @@ static const struct {
 	[HEALTH_SCRUB] = {"scrub", "docs/recover/damaged-data.md#scrubbing"},
 	[HEALTH_OLD_MOUNT] = {"old-mount", "docs/reference/release-notes.md#older-mounts-in-volumes"},
 	[HEALTH_QUOTA] = {"quota", "docs/use/volumes.md#when-a-volume-is-full"},
+	[HEALTH_NOTIFY_LIMIT] = {"notify-limit", "docs/use/watchers.md#large-trees"},
 };
 
 const char *health_level_name(enum health_level level)

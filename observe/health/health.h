@@ -47,6 +47,7 @@ enum health_trouble { /* causes stand before their effects */
 	HEALTH_SCRUB,
 	HEALTH_OLD_MOUNT,
 	HEALTH_QUOTA,
+	HEALTH_NOTIFY_LIMIT,
 };
 
 struct health_facts { /* all borrowed */

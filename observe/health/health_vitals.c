@@ -357,6 +357,21 @@ static void judge_losses(const json_t *all, struct health *h)
 	json_decref(lost);
 }
 
+static void judge_full_trees(const json_t *all, struct health *h)
+{
+	json_t *full = json_object();
+
+	for (size_t i = 0; i < json_array_size(all); i++)
+		json_object_update(full, json_object_get(json_array_get(all, i), "notify_full"));
+	for (void *at = json_object_iter(full); at; at = json_object_iter_next(full, at))
+		health__find(h, HEALTH_WARNING, HEALTH_NOTIFY_LIMIT, 0,
+			     "file watchers on the mount of session %s miss entries of the tree with "
+			     "inode %lld: its log has the path. Name smaller trees with -o notify, or "
+			     "raise -o notify_max",
+			     json_object_iter_key(at), get(full, json_object_iter_key(at)));
+	json_decref(full);
+}
+
 /* @firsts has, by inode, the first mount that writes it; or null once the file has its finding. */
 static void judge_mapped_file(json_t *file, json_t *firsts, struct health *h)
 {
@@ -501,6 +516,7 @@ void health__judge_vitals(const struct health_facts *f, struct health *h)
 	judge_leaders(f->vitals, h);
 	judge_mounts(f->vitals, h);
 	judge_losses(f->vitals, h);
+	judge_full_trees(f->vitals, h);
 	judge_mapped(f->vitals, h);
 	judge_calls(f->vitals, h);
 	judge_snapshots(f->vitals, h);

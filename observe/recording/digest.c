@@ -6,7 +6,7 @@
 #define MAPPED_SIZE_MAX (1 + DIGEST_MAPPED_MAX * 2 * 9)
 #define TXNS_SIZE_MAX	((DIGEST_TXNS + 2) * 9) /* with the loss behind them */
 #define FENCED_SIZE_MAX (sizeof(struct digest_fenced) + 16) /* of each; with a share of the count */
-#define MODE_SIZE_MAX	32u
+#define MODE_SIZE_MAX	48u
 #define TAIL_SIZE_MAX	(MAPPED_SIZE_MAX + TXNS_SIZE_MAX + MODE_SIZE_MAX)
 #define RECORDS_END	(DIGEST_SIZE_MAX - RECORD_SIZE_MAX - TAIL_SIZE_MAX)
 
@@ -101,16 +101,20 @@ static void enc_mode(struct buf *out, const struct digest *g)
 {
 	enc_str(out, g->cache);
 	enc_bool(out, g->read_only);
+	if (g->notify_full)
+		enc_u64(out, g->notify_full);
 }
 
 static void dec_mode(struct dec *d, struct digest *g)
 {
 	g->cache[0] = '\0';
 	g->read_only = false;
+	g->notify_full = 0;
 	if (dec_rest(d).len == 0)
 		return;
 	dec_word(d, g->cache, sizeof(g->cache));
 	g->read_only = dec_bool(d);
+	g->notify_full = dec_rest(d).len ? dec_u64_max(d, INT64_MAX) : 0;
 }
 
 bool digest_has_txns(const struct digest *g)

@@ -76,6 +76,7 @@ struct digest {
 	} fenced[DIGEST_FENCED_MAX];
 	char cache[16]; /* the value of its option; empty: an older mount, which reports no mode */
 	bool read_only;
+	uint64_t notify_full; /* the inode of a tree beyond the limit of -o notify; or 0 */
 };
 
 bool digest_has_txns(const struct digest *g); /* the mount has begun one */

@@ -23,6 +23,7 @@ static void read_mount(struct vitals_mount *m, const struct digest *g, uint64_t 
 	m->instance = g->instance;
 	m->lost = g->lost;
 	m->lost_age_ns = g->lost_age_ns + (g->ended ? age_ns : m->overdue_ns);
+	m->notify_full = g->ended || m->overdue_ns ? 0 : g->notify_full;
 	m->mapped_count = g->ended || m->overdue_ns ? 0 : g->mapped_count;
 	memcpy(m->mapped, g->mapped, m->mapped_count * sizeof(m->mapped[0]));
 }
@@ -94,6 +95,20 @@ static json_t *mapped_json(const struct vitals_calls *v, uint32_t window_s)
 	return list;
 }
 
+static json_t *full_trees_json(const struct vitals_calls *v)
+{
+	json_t *trees = json_object();
+
+	for (const struct vitals_mount *m = v->mounts; m < v->mounts + v->mount_count; m++) {
+		struct msg session;
+
+		msg_set(&session, 0, "%llu", (unsigned long long)m->session);
+		if (m->notify_full)
+			vitals_put(trees, session.text, m->notify_full);
+	}
+	return trees;
+}
+
 static json_t *losses_json(const struct vitals_calls *v, uint32_t window_s)
 {
 	json_t *losses = json_object();
@@ -124,5 +139,6 @@ void vitals_calls_put(const struct vitals_calls *v, uint32_t window_s, json_t *v
 	put_place(vitals, "stuck_where", &v->stuck);
 	json_object_set_new(vitals, "silent_s", mounts_json(v, window_s));
 	json_object_set_new(vitals, "lost_changes", losses_json(v, window_s));
+	json_object_set_new(vitals, "notify_full", full_trees_json(v));
 	json_object_set_new(vitals, "mapped", mapped_json(v, window_s));
 }

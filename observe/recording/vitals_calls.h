@@ -17,6 +17,7 @@ struct vitals_calls { /* zero-initialise */
 	struct vitals_mount {
 		uint64_t session, age_ns, overdue_ns, instance;
 		uint64_t lost, lost_age_ns;
+		uint64_t notify_full;
 		uint32_t mapped_count;
 		struct digest_mapped mapped[DIGEST_MAPPED_MAX];
 	} mounts[BOARD_MOUNTS_MAX];

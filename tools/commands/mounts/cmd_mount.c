@@ -287,7 +287,7 @@ int cmd_mount(int argc, char **argv)
 		{"-o, --options LIST",
 		 "mount options: ro, noatime, allow_other, timeout=TIME,\n"
 		 "cache=fsync, cache=close, kernel_leases, nolease,\n"
-		 "snapshot=NAME, subdir=PATH, export, nospread,\n"
+		 "snapshot=NAME, subdir=PATH, notify=PATH, export,\n"
 		 "metrics=HOST:PORT and others; see mount.paxfs(8)",
 		 .take = take_options, .to = &a, .offers = "@mount"},
 		{"--token-file F",

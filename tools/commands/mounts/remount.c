@@ -29,13 +29,16 @@ static struct mount_row row_at(const char *path)
 	return top;
 }
 
-static bool has_sync(const char *list)
+/* The kernel would clear MS_SYNCHRONOUS. Option notify needs a writable superblock. */
+static unsigned long running_flags(const char *list)
 {
 	struct mount_options o = {0};
+	unsigned long flags;
 
 	(void)mount_options_parse(&o, list, &(struct msg){""});
+	flags = (o.sync ? MS_SYNCHRONOUS : 0) | (o.notify_count ? MS_BIND : 0);
 	mount_options_release(&o);
-	return o.sync;
+	return flags;
 }
 
 static void warn_of_options(const struct mount_row *row, const char *running, const char *rest)
@@ -94,8 +97,7 @@ int remount(const char *path, const struct mount_options *o, const char *typed, 
 	if (!row.paxfs)
 		return msg_set(m, ERR_NOT_FOUND, "%s is not a mount of paxfs", path);
 	running = mount_upgrade_options(&row);
-	/* The kernel would clear this flag. */
-	err = apply(path, flags_of(o) | (has_sync(running ? running : typed) ? MS_SYNCHRONOUS : 0), m);
+	err = apply(path, flags_of(o) | running_flags(running ? running : typed), m);
 	if (!err)
 		warn_of_options(&row, running, typed);
 	mem_free(running);

@@ -1,0 +1,439 @@
+/* Chooses the system calls that make the kernel send an event, and the answers that they get
+ * (README.md, "Calls"). It runs in the tracker's fiber. Functions return an errno. */
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/logger.h"
+#include "mount/cache/mount_pages.h"
+#include "mount/dentries/mount_dentries.h"
+#include "mount/notify/mount_replay.h"
+
+#define BATCH_NS     (200 * NS_PER_MS) /* then the replayer lets go of the file system */
+#define FRESH_NS     (100 * NS_PER_MS) /* the age of attributes in an answer; doubles with each try */
+#define PAUSE_NS     (5 * NS_PER_MS)   /* before the second try; doubles, too */
+#define TRIES	     10u	       /* outlast the names that the kernel keeps with cache=close */
+#define DEPTH_MAX    4096u
+#define IN_USE	     EBUSY /* the kernel says that of a mount point, too */
+
+struct replay { /* one try */
+	struct mount_notify *notify;
+	const struct fs_event *event;
+	unsigned tries;
+	int err; /* of the store */
+};
+
+static uint64_t now_ns(const struct mount_notify *n)
+{
+	return env_mono_ns(loop_env(n->mount->loop));
+}
+
+uint64_t replay_new_dummy(struct mount_notify *n, bool is_dir)
+{
+	return NODE_DUMMIES + (++n->last_dummy * 2 + is_dir) % DUMMY_NUMBERS;
+}
+
+/* ---- batches ---- */
+
+void replay_end_batch(struct mount_notify *n)
+{
+	if (!n->replayer)
+		return;
+	replayer_run(n->replayer, &(struct replay_call){.verb = REPLAY_END});
+	n->replayer = NULL;
+	n->dirs[0] = n->dirs[1] = 0;
+}
+
+/* An upgrade waits until no replayer runs. */
+static int begin_batch(struct replay *r)
+{
+	struct mount_notify *n = r->notify;
+	struct mount *mt = n->mount;
+
+	if (n->replayer && (mt->pause.fiber.count > 0 || now_ns(n) - n->batch_ns > BATCH_NS))
+		replay_end_batch(n);
+	while (!r->err && (mt->pause.fiber.count > 0 || mt->stopping))
+		r->err = mt->stopping ? ERR_INTERRUPTED : fiber_sleep(PAUSE_NS);
+	if (r->err || n->replayer)
+		return r->err ? EIO : 0;
+	n->batch_ns = now_ns(n);
+	n->searches = mt->dentries->searches;
+	return replayer_start(mt, &n->replayer);
+}
+
+/* A read may wait for the store without end, and the replayer holds the file system meanwhile. */
+static void interrupt_read(struct env_timer *t)
+{
+	struct mount_notify *n = container_of(t, struct mount_notify, read_limit);
+
+	n->is_read_late = true;
+	fiber_group_interrupt(&n->fiber);
+}
+
+static void before_read(struct mount_notify *n)
+{
+	n->read_limit.fire = interrupt_read;
+	if (n->replayer)
+		env_timer_set(loop_env(n->mount->loop), &n->read_limit, now_ns(n) + NS_PER_S);
+}
+
+static int after_read(struct replay *r, int err)
+{
+	struct mount_notify *n = r->notify;
+	bool was_late = n->is_read_late && !n->mount->stopping;
+
+	env_timer_cancel(loop_env(n->mount->loop), &n->read_limit);
+	n->is_read_late = false;
+	if (was_late)
+		fiber_interrupt_clear();
+	if (err == ERR_STALE)
+		return ENOENT;
+	r->err = was_late && err ? ERR_TIMEOUT : err;
+	return err ? EIO : 0;
+}
+
+/* ---- one call ---- */
+
+static void want_attr(struct replay_call *c, uint64_t node)
+{
+	if (node && !replay_is_dummy(node))
+		c->attrs[c->attr_count++].ino = node;
+}
+
+/* EAGAIN: its plan has become wrong. */
+static int call(struct replay *r, struct replay_call *c)
+{
+	struct mount_notify *n = r->notify;
+	int errnum;
+
+	for (struct replay_name *at = c->names; at < c->names + 2 && at->dir; at++) {
+		want_attr(c, at->dir);
+		want_attr(c, at->node);
+		if (at->name[0])
+			replay_examine(n, at);
+		if (at->name[0] && !replay_is_harmless(n, at))
+			return IN_USE;
+	}
+	c->changes = n->mount->pages.changes;
+	before_read(n);
+	errnum = after_read(r, fs_tracker_stat(n->tracker, c->attrs, c->attr_count));
+	if (errnum)
+		return errnum;
+	if (n->mount->stopping) /* nobody would answer */
+		return after_read(r, ERR_INTERRUPTED);
+	c->old_ns = now_ns(n) + (FRESH_NS << r->tries);
+	n->call = c;
+	replayer_run(n->replayer, c);
+	while (n->answers > 0) /* the connection has ended */
+		fiber_cond_wait_uninterruptible(&n->progress);
+	n->call = NULL;
+	fiber_cond_broadcast(&n->progress);
+	return c->must_repeat || c->errnum == ESTALE ? EAGAIN : c->errnum;
+}
+
+static struct replay_name name_of(unsigned slot, const struct fs_event_name *at, uint64_t node)
+{
+	struct replay_name out = {slot, at->dir, .node = node, .type = at->type};
+
+	memcpy(out.name, at->name, sizeof(out.name));
+	return out;
+}
+
+/* ---- reaching a directory ---- */
+
+static int enter(struct replay *r, const struct replay_name *at)
+{
+	int errnum = call(r, &(struct replay_call){REPLAY_ENTER, .names = {*at}});
+
+	if (!errnum)
+		r->notify->dirs[at->slot] = at->node;
+	return errnum;
+}
+
+static int enter_root(struct mount_notify *n, unsigned slot)
+{
+	struct replay_call c = {REPLAY_ROOT, .names = {{.slot = slot}}};
+
+	if (n->dirs[slot] != n->mount->top)
+		replayer_run(n->replayer, &c);
+	n->dirs[slot] = c.errnum ? 0 : n->mount->top;
+	return c.errnum;
+}
+
+/* Lists the names from @dir upwards, as far as the replayer lacks them. A deleted directory has the
+ * name that the kernel knows. */
+static int find_way(struct replay *r, unsigned slot, fs_ino dir, struct buf *way)
+{
+	struct mount_notify *n = r->notify;
+	struct fs_event_name at;
+	int errnum = 0;
+
+	while (!errnum && dir != n->dirs[slot] && dir != n->mount->top) {
+		const struct mount_dentry *d;
+
+		if (dir == FS_ROOT_INO || way->len >= DEPTH_MAX * sizeof(at))
+			return ENOENT;
+		before_read(n);
+		errnum = after_read(r, fs_tracker_locate(n->tracker, dir, &at));
+		d = !errnum && at.is_gone ? mount__dentry_find(n->mount, dir) : NULL;
+		if (d && d->key) {
+			at.dir = d->parent;
+			snprintf(at.name, sizeof(at.name), "%s", mount__dentry_name(d->key).name);
+		}
+		if (!errnum)
+			buf_add(way, &at, sizeof(at));
+		buf_must(way);
+		dir = errnum ? 0 : at.dir;
+	}
+	return errnum || dir == n->dirs[slot] ? errnum : enter_root(n, slot);
+}
+
+static int reach(struct replay *r, unsigned slot, fs_ino dir)
+{
+	struct buf way = BUF_INIT;
+	int errnum = find_way(r, slot, dir, &way);
+
+	while (!errnum && way.len > 0) {
+		struct fs_event_name at;
+		struct replay_name step;
+
+		way.len -= sizeof(at);
+		memcpy(&at, way.data + way.len, sizeof(at));
+		step = name_of(slot, &at, at.ino);
+		step.is_true = !at.is_gone;
+		errnum = enter(r, &step);
+	}
+	buf_release(&way);
+	return errnum;
+}
+
+/* No watcher has this directory, so a rename from it or to it sends one event. */
+static int reach_hidden(struct replay *r, struct replay_name *out)
+{
+	struct mount_notify *n = r->notify;
+	struct replay_name hidden = {1, n->mount->top, .type = S_IFDIR, .is_true = true};
+	int errnum = 0;
+
+	if (!replay_is_dummy(n->dirs[1])) {
+		hidden.node = replay_new_dummy(n, true);
+		memcpy(hidden.name, n->hidden, sizeof(n->hidden));
+		errnum = enter_root(n, 1);
+		errnum = errnum ? errnum : enter(r, &hidden);
+	}
+	*out = (struct replay_name){1, n->dirs[1], "file", .is_true = true};
+	return errnum;
+}
+
+/* ---- the inodes in the answers ---- */
+
+/* The inode's own watchers need the true one. But a lookup would fetch a directory from its place. */
+static struct replay_name present(struct mount_notify *n, unsigned slot, const struct fs_event_name *at,
+				  bool may_be_true)
+{
+	const struct mount_dentry *d = mount__dentry_find(n->mount, at->ino);
+	struct mount_name name = {at->dir, at->name};
+	bool is_elsewhere = d && d->key && d != mount__dentry_named(n->mount, name);
+
+	if (!at->ino || (may_be_true && !is_elsewhere && replay_kernel_has(n->mount, at->ino)))
+		return name_of(slot, at, at->ino);
+	return name_of(slot, at, replay_new_dummy(n, S_ISDIR(at->type)));
+}
+
+/* The kernel marks the former inode as deleted. So it gets a dummy, unless the store has deleted it. */
+static struct replay_name former(struct mount_notify *n, const struct fs_event *e)
+{
+	struct replay_name at = present(n, 0, &e->at, e->at.is_gone);
+
+	at.is_lost = true;
+	at.is_new = e->kind == FS_EVENT_ADDED && !e->has_moved;
+	at.later = e->kind == FS_EVENT_ADDED || !n->knows_ahead ? e->ino : 0;
+	return at;
+}
+
+/* ---- events ---- */
+
+static int replay_added(struct replay *r, struct replay_call *c)
+{
+	const struct fs_event *e = r->event;
+	int errnum = 0;
+
+	c->names[0] = former(r->notify, e);
+	c->verb = e->has_moved ? REPLAY_RENAME : S_ISDIR(e->type) ? REPLAY_MKDIR : REPLAY_MKNOD;
+	if (e->has_moved) {
+		errnum = reach_hidden(r, &c->names[1]);
+		c->names[1].node = replay_new_dummy(r->notify, S_ISDIR(e->type));
+	}
+	return errnum;
+}
+
+static int replay_deleted(struct replay *r, struct replay_call *c)
+{
+	const struct fs_event *e = r->event;
+
+	c->names[e->has_moved] = former(r->notify, e);
+	c->verb = e->has_moved ? REPLAY_RENAME : S_ISDIR(e->type) ? REPLAY_RMDIR : REPLAY_UNLINK;
+	return e->has_moved ? reach_hidden(r, &c->names[0]) : 0;
+}
+
+static int replay_renamed(struct replay *r, struct replay_call *c)
+{
+	const struct fs_event *e = r->event;
+	unsigned slot = e->from.dir != e->at.dir;
+
+	c->verb = e->kind == FS_EVENT_RENAMED ? REPLAY_RENAME : REPLAY_EXCHANGE;
+	c->names[0] = c->verb == REPLAY_RENAME ? former(r->notify, e)
+					       : present(r->notify, 0, &e->at, true);
+	c->names[1] = present(r->notify, slot, &e->from, true);
+	c->names[0].is_lost = c->names[1].is_lost = true;
+	return slot ? reach(r, slot, e->from.dir) : 0;
+}
+
+/* While a file is open for writing, execve gives ETXTBSY. */
+static int replay_closed(struct replay *r, struct replay_call *c)
+{
+	struct mount_notify *n = r->notify;
+	struct fs_attr a = {.ino = r->event->ino};
+	int errnum = 0;
+
+	if (replay_kernel_has(n->mount, a.ino)) {
+		before_read(n);
+		errnum = after_read(r, fs_tracker_stat(n->tracker, &a, 1));
+	}
+	c->verb = REPLAY_CLOSE;
+	c->names[0] = present(n, 0, &r->event->at, !(a.mode & (S_IXUSR | S_IXGRP | S_IXOTH)));
+	return errnum;
+}
+
+/* Where the kernel has the directory, its parent's watchers hear of it, too. */
+static int touch_dir(struct replay *r, fs_ino dir)
+{
+	int errnum = reach(r, 0, dir);
+
+	return errnum ? errnum : call(r, &(struct replay_call){REPLAY_ATTRIB, .names = {{0, dir}}});
+}
+
+static int replay_exactly(struct replay *r)
+{
+	const struct fs_event *e = r->event;
+	struct replay_call c = {.decides = e->kind < FS_EVENT_WRITTEN};
+	int errnum;
+
+	if (e->kind == FS_EVENT_ATTRIBUTES && S_ISDIR(e->type))
+		return touch_dir(r, e->ino);
+	errnum = reach(r, 0, e->at.dir);
+	if (errnum)
+		return errnum;
+	switch (e->kind) {
+	case FS_EVENT_ADDED: errnum = replay_added(r, &c); break;
+	case FS_EVENT_DELETED: errnum = replay_deleted(r, &c); break;
+	case FS_EVENT_RENAMED:
+	case FS_EVENT_EXCHANGED: errnum = replay_renamed(r, &c); break;
+	case FS_EVENT_CLOSED: errnum = replay_closed(r, &c); break;
+	default:
+		c.verb = e->kind == FS_EVENT_WRITTEN ? REPLAY_MODIFY : REPLAY_ATTRIB;
+		c.names[0] = present(r->notify, 0, &e->at, true);
+	}
+	return errnum ? errnum : call(r, &c);
+}
+
+/* IN_ATTRIB for the name, if the store and the kernel both have it; else for its directory. */
+static int touch_name(struct replay *r, const struct fs_event_name *at, fs_ino ino)
+{
+	struct replay_call c = {REPLAY_ATTRIB, .names = {name_of(0, at, ino)}};
+	int errnum;
+
+	if (!ino || replay_kernel_inode(r->notify, at->dir, at->name) != ino)
+		return touch_dir(r, at->dir);
+	c.names[0].type = r->event->type;
+	errnum = reach(r, 0, at->dir);
+	return errnum ? errnum : call(r, &c);
+}
+
+/* The true lookup of a moved directory takes its mounts and working directories along. */
+static int replay_weakly(struct replay *r)
+{
+	const struct fs_event *e = r->event;
+	int errnum = e->from.dir ? touch_dir(r, e->from.dir) : 0;
+
+	if (!errnum && S_ISDIR(e->type) && e->ino)
+		errnum = touch_dir(r, e->ino);
+	else if (!errnum)
+		errnum = touch_name(r, &e->at, e->ino);
+	return errnum;
+}
+
+static int try_often(struct replay *r, int (*how)(struct replay *r))
+{
+	struct mount_notify *n = r->notify;
+	int errnum = EAGAIN;
+
+	for (r->tries = 0; errnum == EAGAIN && r->tries < TRIES && !r->err; r->tries++) {
+		if (r->tries > 1) {
+			replay_end_batch(n);
+			r->err = fiber_sleep(PAUSE_NS << (r->tries - 2));
+		}
+		errnum = begin_batch(r);
+		if (!errnum && fs_tracker_event_holds(n->tracker))
+			errnum = how(r);
+	}
+	return errnum;
+}
+
+/* A watch keeps its inode in the kernel. */
+static bool may_be_watched(const struct mount_notify *n, const struct fs_event *e)
+{
+	const fs_ino inos[] = {e->at.dir, e->at.ino, e->from.dir, e->from.ino};
+
+	for (size_t i = 0; i < sizeof(inos) / sizeof(inos[0]); i++)
+		if (inos[i] && replay_kernel_has(n->mount, inos[i]))
+			return true;
+	return false;
+}
+
+static void note_failure(struct mount_notify *n, const struct fs_event *e, int errnum)
+{
+	if (n->failures++ == 0)
+		log_warn(LOG_NAME ": cannot tell file watchers of a change of " LOG_NAME
+				  ": %s. Further failures are only counted",
+			 n->mount->cfg->mountpoint, e->at.name, strerror(errnum));
+}
+
+/* ENOENT: the directory has left the mount, and its watchers will hear of that. */
+static int replay_one(struct mount_notify *n, const struct fs_event *e)
+{
+	struct replay r = {n, e, .err = 0};
+	int errnum = try_often(&r, replay_exactly);
+
+	if (errnum && errnum != ENOENT && !r.err) {
+		int first = errnum;
+
+		errnum = try_often(&r, replay_weakly);
+		errnum = first == IN_USE ? errnum : first;
+	}
+	if (errnum && errnum != ENOENT && errnum != IN_USE && !r.err)
+		note_failure(n, e, errnum);
+	n->replays += !r.err;
+	return r.err;
+}
+
+int replay_event(void *notify, const struct fs_event *e)
+{
+	struct mount_notify *n = notify;
+	struct fs_event written = {FS_EVENT_WRITTEN, e->at, .ino = e->ino};
+	int err;
+
+	if (e->kind == FS_EVENT_ADDED && S_ISDIR(e->type)) { /* no lookup there is on record */
+		n->knows_ahead = false;
+		n->searches = n->mount->dentries->searches;
+	}
+	if (n->is_silent || e->is_implied || !may_be_watched(n, e) ||
+	    mount__hides(n->mount, e->at.dir, slice_str(e->at.name)))
+		return 0;
+	err = replay_one(n, e);
+	if (err || e->kind != FS_EVENT_ADDED || !e->has_data || e->has_moved ||
+	    !fs_tracker_event_take(n->tracker))
+		return err;
+	written.at.ino = e->ino;
+	written.at.type = written.type = S_IFREG;
+	return replay_one(n, &written);
+}

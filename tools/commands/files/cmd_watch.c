@@ -1,5 +1,5 @@
 /* `paxfs watch`: prints the version of a file's inode, or of a stored key, whenever it is another.
- */
+ * With -r, watch_tree.c prints the changes of a tree. */
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,7 +8,9 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "fs/notify/fs_tracker.h"
 #include "tools/commands/files/cmd_kv.h"
+#include "tools/commands/files/watch_tree.h"
 #include "tools/commands/commands.h"
 #include "tools/ask/interrupt.h"
 #include "tools/output/json_out.h"
@@ -19,12 +21,14 @@
 #define UNKNOWN	  UINT64_MAX	    /* no version */
 
 static const char help[] =
-	"usage: paxfs watch [-n COUNT] PATH | -k HEX\n\n"
+	"usage: paxfs watch [-n COUNT] [-r] PATH | -k HEX\n\n"
 	"Prints the version of a file now, and each new version as it appears, one per\n"
 	"line. The version changes with the file's content, attributes and links. Rapid\n"
 	"successive changes may be reported as one. While the file does not exist, the\n"
 	"command prints `absent` once. PATH is a path inside a mount, or a key. If a link\n"
 	"or a directory in PATH changes, the command follows within a second.\n\n"
+	"With -r, prints each change below the directory PATH instead: A added, M\n"
+	"modified, D deleted, R renamed. A line on stderr says when it is watching.\n\n"
 	"The command ends after COUNT lines, after the timeout, or with SIGINT. Exit\n"
 	"status 1 if the timeout comes before COUNT lines.\n\n";
 
@@ -34,7 +38,8 @@ struct watch_args {
 	struct mounted_path found;
 	struct buf stored;
 	uint64_t count; /* 0: no end */
-	bool timed;
+	uint64_t entries_max;
+	bool timed, recursive;
 };
 
 /* ---- watching ---- */
@@ -173,6 +178,12 @@ static int step_until_done(struct watching *w)
 		w->until_ns = env_mono_ns(env) + w->s->options->timeout_ns;
 		env_timer_set(env, &w->deadline, w->until_ns);
 	}
+	if (w->a->recursive) {
+		struct watch_tree tree = {&w->a->found, w->a->count, w->a->entries_max, 0};
+
+		err = watch_tree_run(w->s, &tree);
+		w->printed = tree.printed;
+	}
 	while (!err && (w->a->count == 0 || w->printed < w->a->count))
 		err = step(w);
 	env_timer_cancel(env, &w->deadline);
@@ -195,6 +206,9 @@ static int run(struct cli_session *s, void *ctx)
 	path_tracker_release(&w.tracker);
 	if (err == ERR_IDENTITY && a->found.source)
 		return cli_error(CLI_FAILED, "%s now leads out of the store", a->path);
+	if ((err == ERR_LOOP || err == ERR_INVAL) && a->recursive)
+		return cli_error(CLI_FAILED, "%s: -r follows neither symlinks nor \"..\": name the "
+					     "directory itself", a->path);
 	if (err == ERR_TIMEOUT && a->timed && a->count == 0)
 		return CLI_OK;
 	if (err == ERR_TIMEOUT && a->timed)
@@ -229,19 +243,24 @@ static int start(struct watch_args *a, const char *path)
 
 	if ((path != NULL) == (a->stored.len > 0))
 		return cli_usage("watch", "give one file or key, or one --stored-key");
+	if (a->recursive && !path)
+		return cli_usage("watch", "--recursive needs a directory, not a --stored-key");
 	a->path = path;
 	a->timed = a->o.timeout_given && a->o.timeout_ns > 0;
 	rc = path ? mounted_resolve(path, MOUNTED_INSPECT, &a->found) : CLI_OK;
 	mounted_choose_store(&a->found, &a->o);
-	return rc == CLI_OK ? cli_run(&a->o, path ? CLI_KEYS : CLI_FS, run, a) : rc;
+	return rc == CLI_OK ? cli_run(&a->o, path && !a->recursive ? CLI_KEYS : CLI_FS, run, a) : rc;
 }
 
 int cmd_watch(int argc, char **argv)
 {
-	struct watch_args a = {.o.noatime = true};
+	struct watch_args a = {.o.noatime = true, .entries_max = FS_TRACKER_ENTRIES};
 	const struct cli_option options[] = {
 		{"-n, --count N", "print this many lines (default: no limit)", .u64 = &a.count,
 		 .rule = {.min = 1}},
+		{"-r, --recursive", "print the changes below a directory", .set = &a.recursive},
+		{"--max-entries N", "with -r: follow at most so many (default 1000000)",
+		 .u64 = &a.entries_max, .rule = {.min = 1, .max = UINT32_MAX}},
 		{"-k, --stored-key HEX", "watch a key of the underlying store instead of a file",
 		 .take = take_hex, .to = &a.stored, .once = true},
 		{"-e, --endpoints A,B,C",

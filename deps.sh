@@ -21,10 +21,10 @@ packages_test=(
 	clang libclang-rt-dev clang-tidy cppcheck lintian tmux
 	libcunit1-dev liblmdb-dev shellcheck spin sqlite3 jq acl attr libcap2-bin rsync iproute2 procps faketime strace
 	chromium chromium-driver libarchive-tools zstd systemd-container
-	curl prometheus e2fsprogs xfsprogs btrfs-progs time mkdocs
+	inotify-tools curl prometheus e2fsprogs xfsprogs btrfs-progs time mkdocs
 )
 packages_full=(nfs-ganesha nfs-ganesha-vfs rpcbind libnfs-utils samba samba-vfs-modules smbclient postgresql
-	busybox-static qemu-system-x86 kmod cpio xz-utils)
+	busybox-static qemu-system-x86 kmod cpio xz-utils nodejs syncthing nginx-light)
 
 die() {
 	printf 'deps: %s\n' "$*" >&2

@@ -28,7 +28,7 @@ calls_down() {
 	local store
 
 	mounts_down
-	for store in "$T"/calls.paxfs{,-other}; do
+	for store in "$T"/calls.paxfs{,-other,-watched}; do
 		[ -d "$store" ] || continue
 		calls_with "${store##*.}" "$here/peers/paxfs" down >"$T/peer.log" 2>&1 ||
 			problem "a store did not stop: $(tail -n 1 "$T/peer.log")"

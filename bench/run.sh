@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access tls fs shared claims far large calls wired day backup failover snapshots moves shard idle disks size (default: all but size, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access tls fs shared claims far large calls watchers wired day backup failover snapshots moves shard idle disks size (default: all but size, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -21,6 +21,7 @@ usage() {
 		far       tar -x on a mount that is far from its nodes, with and without cache=fsync
 		large     large files: speed against the disk and MooseFS, CPU time, bytes written and read
 		calls     writes far into a file, deep paths, large directories, many mounts, slow syncs
+		watchers  -o notify: the delay of events, and what subscribers cost
 		wired     hosts with links of their own: share of the link, waits and CPU time, beside MooseFS and GlusterFS
 		day       npm ci and dpkg -x, beside the other PEERS
 		backup    paxfs backup and restore, beside tar over a mount
@@ -42,7 +43,7 @@ usage() {
 		PEERS        "ext4 paxfs": any of bench/peers, which may install packages
 		FSBENCH_DIR  a directory whose folder peers/ has further peers
 		OTHER_PAXFS  another binary: the peer paxfs-other, and what shared, access, tls, calls, wired, moves and disks compare with
-		REPS         rounds of paxos, cost, tls, fs, shared, claims, far, large, calls, wired, day, snapshots and disks (1); SCALE: of counts and sizes (1)
+		REPS         rounds of paxos, cost, tls, fs, shared, claims, far, large, calls, watchers, wired, day, snapshots and disks (1); SCALE: of counts and sizes (1)
 		RUN_LIMIT    seconds after which a round of fs on one peer fails (900); more in bench/fsbench.sh
 		ACCESS_ROUNDS  rounds of access (9); ACCESS_SECONDS: length of each measurement (0.5)
 		TLS_MIB      size of the file of tls (512)
@@ -51,6 +52,7 @@ usage() {
 		LARGE_MIB    size of the file of large (1024); LARGE_PARTS: "default cached four read far"
 		CALLS_PARTS  "$CALLS_PARTS"; CALLS_MOUNTS: mounts of the crowd (60)
 		CALLS_NAMES  sizes of the listed directories ("$CALLS_NAMES")
+		WATCHERS_PARTS  "$WATCHERS_PARTS"; more settings in bench/README.md
 		WIRED_PARTS  "$WIRED_PARTS"; more settings in bench/README.md
 		WIRED_PEERS  "$WIRED_PEERS"; WIRED_MBIT: of each link (100)
 		DAY_CACHE    where day keeps the packages that it downloads (BUILD/bench-cache)
@@ -104,7 +106,7 @@ cleanup() {
 	[ -n "$T" ] || return 0
 	store_down
 	paxos_down
-	calls_down
+	watchers_down
 	access_down
 	shards_down
 	shared_down
@@ -332,6 +334,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/large.sh"
 # shellcheck source=bench/calls.sh
 . "$here/calls.sh"
+# shellcheck source=bench/watchers.sh
+. "$here/watchers.sh"
 # shellcheck source=bench/wired.sh
 . "$here/wired.sh"
 # shellcheck source=bench/day.sh
@@ -360,11 +364,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost access tls fs shared claims far large calls wired day backup failover snapshots moves shard idle disks)
+	sections=(kv txn paxos cost access tls fs shared claims far large calls watchers wired day backup failover snapshots moves shard idle disks)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | tls | fs | shared | claims | far | large | calls | wired | day | backup | failover | snapshots | moves | shard | idle | disks | size) ;;
+	kv | txn | paxos | cost | access | tls | fs | shared | claims | far | large | calls | watchers | wired | day | backup | failover | snapshots | moves | shard | idle | disks | size) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -398,6 +402,7 @@ for s in "${sections[@]}"; do
 	far) section_far ;;
 	large) section_large ;;
 	calls) section_calls ;;
+	watchers) section_watchers ;;
 	wired) section_wired ;;
 	day) section_day ;;
 	backup) section_backup ;;

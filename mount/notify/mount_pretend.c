@@ -301,6 +301,8 @@ enum mount_pretence mount__pretence(struct mount_request *r, int *errnum)
 		*errnum = replayer_is_orphan(mt, h->pid) ? REFUSAL : 0;
 		return *errnum ? PRETENCE_REFUSED : PRETENCE_NONE;
 	}
+	if (h->opcode == FUSE_GETXATTR && geteuid() != 0 && !replay_is_dummy(h->nodeid))
+		return PRETENCE_NONE; /* only root passes a directory without its true ACL */
 	*errnum = n->call ? refusal_of(h->opcode) : REFUSAL;
 	if (*errnum)
 		return PRETENCE_REFUSED;

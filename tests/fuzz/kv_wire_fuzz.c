@@ -1,5 +1,6 @@
 /* Bodies of frames: kv/wire.h, node_wire.h, snapshot_wire.h. Byte 0 picks the message. What is
  * decoded, encoded and decoded again must be encoded equally, and no longer than it came. */
+#include "kv/feed_wire.h"
 #include "kv/node/node_wire.h"
 #include "kv/node/transfer/snapshot_wire.h"
 #include "kv/wire.h"
@@ -113,6 +114,21 @@ static int watch_request(struct slice in, struct buf *out)
 	return 0;
 }
 
+static int feed_request(struct slice in, struct buf *out)
+{
+	struct kv_feed_request q;
+	int err = kv_feed_request_decode(in, &q);
+
+	if (!err)
+		kv_feed_request_encode(out, &q);
+	return err;
+}
+
+static int watch_or_feed(struct slice in, struct buf *out)
+{
+	return kv_feed_is_request(in) ? feed_request(in, out) : watch_request(in, out);
+}
+
 static int stale_read(struct slice in, struct buf *out)
 {
 	uint64_t max_stale_ns;
@@ -136,7 +152,7 @@ static int watch_reply(struct slice in, struct buf *out)
 
 static fuzz_code_fn *const codes[] = {
 	envelope,	  group_request,  node_status,	 hello,	     txn_frame,
-	snapshot_request, snapshot_reply, watch_request, watch_reply, stale_read,
+	snapshot_request, snapshot_reply, watch_or_feed, watch_reply, stale_read,
 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -75,6 +75,12 @@ if ! mounts_buffer; then # the cases expect the other mount to see each call at 
 else
 	echo "  skip  two_mounts: with cache=close, the other mount sees a call later"
 fi
+if [[ ,${MOUNT_OPTIONS:-}, = *,notify,* && -z $ONLY_CASES ]]; then
+	for point in "$MNT" "$MNT2"; do
+		echo "replays: $(mount_figure "$point" replays), failed: $(mount_figure "$point" failed_replays)"
+		[ "$(mount_figure "$point" replays)" -gt 0 ] || failed=$((failed + 1))
+	done
+fi
 bound_begin && probe view "$T/view/view" && bound_commit || failed=$((failed + 1))
 exec 7>&-
 no_server_crashed || failed=$((failed + 1))

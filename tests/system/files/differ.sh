@@ -27,7 +27,7 @@ agrees() {
 	return $status
 }
 in_mode() { # in_mode MODE OPTION...
-	[ "$1" != cache=close ] || set -- "$@" --cache-close
+	[[ $1 != cache=close* ]] || set -- "$@" --cache-close
 	agrees "${@:2}" "$T/side-a-$1" "$T/side-b-$1"
 }
 
@@ -60,5 +60,18 @@ test_calls_with_cache_fsync() { in_mode cache=fsync; }
 test_races() { in_mode rw --races; }
 test_races_with_cache_close() { in_mode cache=close --races; }
 test_races_with_cache_fsync() { in_mode cache=fsync --races; }
+while_replaying() { # while_replaying OPTIONS: each mount replays the other one's changes
+	local side races
+	EP=$(store_endpoints)
+	for side in a b; do MOUNT_OPTIONS=$1 MNT2=$T/side-$side-$1 second_mount; done
+	for races in "" --races; do SEEDS=$((SEEDS / 3 + 1)) in_mode "$1" $races; done
+	for side in "$T"/side-{a,b}-"$1"; do
+		[ "$(mount_figure "$side" replays)" -gt 0 ]
+		umount "$side"
+	done
+}
+test_while_replaying() { while_replaying notify; }
+test_while_replaying_with_cache_close() { while_replaying cache=close,notify; }
+test_while_replaying_with_cache_fsync() { while_replaying cache=fsync,notify; }
 test_the_store_is_clean() { "$PAXFS" fsck --endpoints "$(store_endpoints)"; }
 run_tests

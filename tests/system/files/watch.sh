@@ -123,4 +123,60 @@ test_the_timeout_holds_in_an_outage() {
 	[ "$SECONDS" -le 8 ] || die "it took $SECONDS s"
 }
 
+follow() { # follow OPTION... PATH
+	PAXFS_ENDPOINTS=$(store_endpoints)
+	export PAXFS_ENDPOINTS
+	: >"$T/errors"
+	"$PAXFS" watch -r -t 60 "$@" >"$T/seen" 2>"$T/errors" &
+	watcher=$!
+	until_true 20 grep -q '^paxfs: watching' "$T/errors"
+}
+last_line_is() { [ "$(tail -n 1 "$T/seen")" = "$1" ]; }
+prints() { until_true 20 last_line_is "$1" || die "$(cat "$T/seen")"; }
+
+test_a_tree_shows_its_changes() {
+	until_true 60 all_serving
+	two_groups "$MNT/tree"
+	for path in tree "$MNT/tree"; do
+		follow "$path"
+		[ ! -s "$T/seen" ]
+		: >"$D1/new"
+		prints "A ${D1#"$MNT/"}/new"
+		echo one >>"$D1/new"
+		prints "M ${D1#"$MNT/"}/new"
+		mv "$D1/new" "$D2/moved"
+		prints "R ${D1#"$MNT/"}/new -> ${D2#"$MNT/"}/moved"
+		mkdir "$MNT/tree/dir"
+		prints 'A tree/dir/'
+		rm "$D2/moved"
+		prints "D ${D2#"$MNT/"}/moved"
+		rmdir "$MNT/tree/dir"
+		prints 'D tree/dir/'
+		end
+	done
+}
+
+test_a_missing_tree_shows_as_json() {
+	follow -o json -n 2 later/conf
+	grep 'does not exist yet' "$T/errors"
+	"$PAXFS" put later/conf/app.conf text
+	wait "$watcher"
+	cat "$T/seen"
+	jq -se 'map([.change, .path]) == [["added", "later/conf"], ["added", "later/conf/app.conf"]]' "$T/seen"
+}
+
+test_a_tree_beyond_the_limit_warns() {
+	mkdir "$MNT/large"
+	touch "$MNT"/large/{1..20}
+	follow --max-entries 10 large
+	grep 'large has more than 10 entries' "$T/errors"
+	end
+}
+
+test_a_tree_behind_a_link_is_refused() {
+	releases h
+	! "$PAXFS" watch -r -t 10 h/current 2>"$T/errors" || die "it watches"
+	grep 'h/current: -r follows neither symlinks' "$T/errors"
+}
+
 run_tests

@@ -53,6 +53,14 @@ test_calls_has_its_rows_for_both_binaries() {
 	if CALLS_PARTS=nothing bench calls; then false; fi
 	left_nothing
 }
+test_watchers_has_its_rows() {
+	WATCHERS_ENTRIES="10 20" WATCHERS_MOUNTS=2 IDLE_SECONDS=1 bench watchers
+	for figure in {delay,change_cpu}_{10,20} delay_after_{kill,stop} memory_per_entry idle_{cpu,traffic}; do
+		grep "^paxfs_$figure " "$T/out/watchers.txt"
+	done
+	[ "$(grep -cE '^\| write_.* \| [0-9.]+ \| [0-9.]+ \(' "$T/out/watchers.md")" = 2 ]
+	left_nothing
+}
 test_size_runs_each_step_and_finds_a_wrong_byte() {
 	case $(df --output=fstype "$T") in
 	*ext4 | *xfs) ;;

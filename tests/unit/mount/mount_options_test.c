@@ -262,7 +262,22 @@ static void kernel_leases_need_exact_leases(void)
 	}
 }
 
+static void notify_collects_its_paths(void)
+{
+	struct msg m;
+
+	CHECK_INT_EQ(o.notify_count, 0);
+	CHECK_OK(mount_options_parse(&o, "notify=/conf,notify,notify=/conf,notify=a..b", &m));
+	CHECK_INT_EQ(o.notify_count, 3);
+	CHECK_STR_EQ(o.notify[0], "/conf");
+	CHECK_STR_EQ(o.notify[1], "/");
+	CHECK_ERR(mount_options_parse(&o, "notify=..", &m), ERR_USAGE);
+	CHECK_ERR(mount_options_parse(&o, "entry_timeout=1", &m), ERR_USAGE);
+	CHECK_CONTAINS(m.text, "notify and entry_timeout");
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST_WITH(setup, teardown, notify_collects_its_paths),
 	CHECK_TEST_WITH(setup, teardown, kernel_leases_need_exact_leases),
 	CHECK_TEST_WITH(setup, teardown, defaults_of_root_and_of_others),
 	CHECK_TEST_WITH(setup, teardown, takes_what_it_knows),

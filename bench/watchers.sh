@@ -15,7 +15,7 @@ watchers_down() {
 
 watchers_figure() { echo "paxfs_$1 $2 $3" >>"$OUT/watchers.txt"; }
 watchers_cpu_us() { thread_times mount "$(mount_server "$new")" | awk '{ ns += $3 } END { printf "%d\n", ns / 1000 }'; }
-watchers_server() { awk -v name="$2" '$1 ~ name { sum += $2 } END { printf "%d\n", sum }' "/proc/$(mount_server "$new")/$1"; }
+watchers_kib() { awk '$1 == "VmRSS:" { print $2 }' "/proc/$(mount_server "$new")/status"; }
 watchers_events() { # watchers_events FIGURE DIR COUNT
 	"$BUILD/bench/eventwait" "$mnt/$2" "$new/$2" "$3" >"$T/delays" || die "watchers: an event is missing"
 	sed 's/^/delay /' "$T/delays" >"$T/named"
@@ -30,12 +30,12 @@ watchers_delay() {
 	for count in $WATCHERS_ENTRIES; do calls_fill "$count"; done
 	for _ in $(seq "$REPS"); do
 		calls_mount notify=/tree
-		plain=$(watchers_server status VmRSS)
+		plain=$(watchers_kib)
 		mounts_down "$new"
 		for count in $WATCHERS_ENTRIES; do
 			calls_mount "notify=/$count"
 			[ "$count" != "${WATCHERS_ENTRIES##* }" ] ||
-				watchers_figure memory_per_entry $((($(watchers_server status VmRSS) - plain) * 1024 / count)) bytes
+				watchers_figure memory_per_entry $((($(watchers_kib) - plain) * 1024 / count)) bytes
 			before=$(watchers_cpu_us)
 			watchers_events "delay_$count" "$count/c0" "$events"
 			watchers_figure "change_cpu_$count" $((($(watchers_cpu_us) - before) / events)) us
@@ -68,10 +68,12 @@ watchers_idle() {
 	for i in $(seq $((4 * DATA_GROUPS))); do mkdir "$mnt/top$i"; done # they lie in all groups
 	calls_mount notify
 	for _ in $(seq "$REPS"); do
-		cpu=$(watchers_cpu_us) bytes=$(watchers_server io '^[rw]char')
+		cpu=$(watchers_cpu_us)
 		sleep "$IDLE_SECONDS"
 		watchers_figure idle_cpu "$(awk "BEGIN { print ($(watchers_cpu_us) - $cpu) / $IDLE_SECONDS / 1e4 }")" %_of_a_core
-		watchers_figure idle_traffic $((($(watchers_server io '^[rw]char') - bytes) / IDLE_SECONDS)) bytes/s
+		timeout -s INT "$IDLE_SECONDS" strace -qy -e read,write,writev -o "$T/traffic" -p "$(mount_server "$new")"
+		bytes=$(awk '/^[a-z]*\([0-9]*<socket/ { sum += $NF } END { print sum + 0 }' "$T/traffic")
+		watchers_figure idle_traffic $((bytes / IDLE_SECONDS)) bytes/s
 	done
 }
 

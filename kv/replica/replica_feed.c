@@ -242,7 +242,9 @@ static int refusal(const struct kv_replica *r, const struct kv_feed_request *q)
 		return ERR_NOT_LEADER;
 	if (q->op == KV_FEED_POLL && !r->serving) /* it may lack entries that the subscriber knows */
 		return ERR_BUSY;
-	return r->ring && r->ring->call_count >= KV_WATCHES_MAX ? ERR_BUSY : 0;
+	if (q->op != KV_FEED_NOTICES && r->ring && r->ring->call_count >= KV_WATCHES_MAX)
+		return ERR_BUSY;
+	return 0;
 }
 
 void kv__feed_call(struct kv_replica *r, const struct kv_caller *c, struct slice body,

@@ -236,13 +236,14 @@ void kv_replica_watch(struct kv_replica *r, const struct kv_caller *c, struct sl
 		      const struct kv_time *t)
 {
 	struct kv_watch_request q;
-	int err = kv_watch_request_decode(body, &q);
+	int err;
 
 	r->watch_calls += r->leading;
 	if (kv_feed_is_request(body)) {
 		kv__feed_call(r, c, body, t);
 		return;
 	}
+	err = kv_watch_request_decode(body, &q);
 	if (!err && r->refused)
 		err = ERR_AMNESIA;
 	else if (!err && !r->leading)

@@ -89,6 +89,7 @@ static void set_name(struct mount *mt, struct mount_dentry *d, struct mount_name
 	d->parent = at.parent;
 	d->key = mem_must_dup(key, len);
 	d->retry_ns = 0;
+	d->named = ++mt->dentries->namings;
 	HASH_ADD_KEYPTR(by_name, mt->dentries->names, d->key, len, d);
 }
 

@@ -12,6 +12,7 @@ struct mount_dentry {
 	char *former;		     /* owned: the key before a move that may have failed; or NULL */
 	struct mount_follow *follow; /* or NULL */
 	uint64_t retry_ns;	     /* no GETATTR starts a follow before it */
+	uint64_t named;		     /* mount_dentries.namings when it got its key */
 	UT_hash_handle hh, by_name;
 };
 
@@ -24,7 +25,7 @@ struct mount_dentries {
 	struct fiber_group followers;
 	struct fiber_cond progress; /* of any follow */
 	struct mount_job *search;   /* mount_in_use.c: the last one, or NULL */
-	uint64_t searches;
+	uint64_t searches, namings;
 	struct mount_mover { /* mount_evict.c: a thread whose lookup is to move a directory */
 		uint32_t thread;
 		fs_ino ino; /* 0: none */

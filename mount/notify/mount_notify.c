@@ -15,6 +15,7 @@
 
 #define LISTING_NS (30 * NS_PER_S) /* a new mount waits so long for the first listing */
 #define RETRY_NS   NS_PER_S
+#define OPEN_FOR_EXEC 040 /* __FMODE_EXEC, among the flags of an OPEN */
 
 /* ---- what the tracker says ---- */
 
@@ -67,7 +68,7 @@ static void tracker_main(void *notify)
 	while (!mt->stopping && fs_tracker_wait(n->tracker) == 0) {
 		int err = fs_tracker_round(n->tracker);
 
-		replay_end_batch(n);
+		replay_end_round(n);
 		n->knows_ahead |= !err;
 		fiber_cond_broadcast(&n->progress);
 		if (!err || err == ERR_TIMEOUT || mt->stopping)
@@ -191,11 +192,17 @@ void mount__notify_stop(struct mount *mt)
 
 /* ---- for the rest of the mount ---- */
 
-void mount__notify_before_open(struct mount *mt, fs_ino ino)
+/* The kernel looks for writers of an executable after its OPEN, and then gives ETXTBSY. */
+static bool disturbs_open(const struct replay_call *c, fs_ino ino, int flags)
 {
-	while (mt->notify && mt->notify->call && mt->notify->call->resized == ino && !mount__view() &&
-	       fiber_cond_wait(&mt->notify->progress, FIBER_NO_DEADLINE) == 0)
-		continue;
+	return c && (c->resized == ino ||
+		     (c->verb == REPLAY_CLOSE && c->names[0].node == ino && flags & OPEN_FOR_EXEC));
+}
+
+void mount__notify_before_open(struct mount *mt, fs_ino ino, int flags)
+{
+	while (mt->notify && !mount__view() && disturbs_open(mt->notify->call, ino, flags))
+		fiber_cond_wait_uninterruptible(&mt->notify->progress);
 }
 
 bool mount__notify_is_replaying(const struct mount *mt)

@@ -146,6 +146,16 @@ static bool still_holds(const struct mount_notify *n, const struct replay_name *
 	return at->is_true || (fs_tracker_event_holds(n->tracker) && replay_is_harmless(n, at));
 }
 
+/* A program has renamed or found one of the two directories since the plan, which would undo that. */
+static bool is_overtaken(const struct mount *mt, const struct replay_name *at)
+{
+	const struct mount_dentry *wanted = mount__dentry_find(mt, at->node);
+	const struct mount_dentry *here = mount__dentry_named(mt, (struct mount_name){at->dir, at->name});
+
+	return wanted != here &&
+	       ((wanted && wanted->named > at->namings) || (here && here->named > at->namings));
+}
+
 /* Nothing waits between the last check and the answer. */
 static void answer_lookup(fuse_req_t req, struct replay_call *c, struct replay_name *at)
 {
@@ -155,7 +165,8 @@ static void answer_lookup(fuse_req_t req, struct replay_call *c, struct replay_n
 	struct mount_name name;
 
 	mount__follow_before_lookup(req);
-	if (!at || (is_real && !offer(req, c, at->node, &a)) || !still_holds(mt->notify, at)) {
+	if (!at || (is_real && !offer(req, c, at->node, &a)) || !still_holds(mt->notify, at) ||
+	    (c->verb == REPLAY_ENTER && is_overtaken(mt, at))) {
 		refuse(req, c);
 		return;
 	}
@@ -295,10 +306,12 @@ enum mount_pretence mount__pretence(struct mount_request *r, int *errnum)
 		return PRETENCE_NONE;
 	if ((h->opcode == FUSE_RELEASE || h->opcode == FUSE_FLUSH) && release->fh == REPLAY_HANDLE)
 		return PRETENCE_REFUSED;
-	if (h->pid == 0 || is_for_programs(h->opcode))
+	if (is_for_programs(h->opcode))
 		return PRETENCE_NONE;
-	if (!n || !n->replayer || (pid_t)h->pid != replayer_thread(n->replayer)) {
-		*errnum = replayer_is_orphan(mt, h->pid) ? REFUSAL : 0;
+	if (!h->pid || !n || !n->replayer || (pid_t)h->pid != replayer_thread(n->replayer)) {
+		/* fanotify opens the dummy of an event for its listener */
+		*errnum = replay_is_dummy(h->nodeid) ? ESTALE : 0;
+		*errnum = h->pid && replayer_is_orphan(mt, h->pid) ? REFUSAL : *errnum;
 		return *errnum ? PRETENCE_REFUSED : PRETENCE_NONE;
 	}
 	if (h->opcode == FUSE_GETXATTR && geteuid() != 0 && !replay_is_dummy(h->nodeid))

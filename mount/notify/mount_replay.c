@@ -10,6 +10,7 @@
 #include "mount/notify/mount_replay.h"
 
 #define BATCH_NS     (200 * NS_PER_MS) /* then the replayer lets go of the file system */
+#define IDLE_NS	     NS_PER_S	       /* ... or after so long without a call */
 #define FRESH_NS     (100 * NS_PER_MS) /* the age of attributes in an answer; doubles with each try */
 #define PAUSE_NS     (5 * NS_PER_MS)   /* before the second try; doubles, too */
 #define TRIES	     10u	       /* outlast the names that the kernel keeps with cache=close */
@@ -35,8 +36,10 @@ uint64_t replay_new_dummy(struct mount_notify *n, bool is_dir)
 
 /* ---- batches ---- */
 
-void replay_end_batch(struct mount_notify *n)
+static void end_batch(void *notify)
 {
+	struct mount_notify *n = notify;
+
 	if (!n->replayer)
 		return;
 	replayer_run(n->replayer, &(struct replay_call){.verb = REPLAY_END});
@@ -51,7 +54,7 @@ static int begin_batch(struct replay *r)
 	struct mount *mt = n->mount;
 
 	if (n->replayer && (mt->pause.fiber.count > 0 || now_ns(n) - n->batch_ns > BATCH_NS))
-		replay_end_batch(n);
+		end_batch(n);
 	while (!r->err && (mt->pause.fiber.count > 0 || mt->stopping))
 		r->err = mt->stopping ? ERR_INTERRUPTED : fiber_sleep(PAUSE_NS);
 	if (r->err || n->replayer)
@@ -61,35 +64,40 @@ static int begin_batch(struct replay *r)
 	return replayer_start(mt, &n->replayer);
 }
 
-/* A read may wait for the store without end, and the replayer holds the file system meanwhile. */
-static void interrupt_read(struct env_timer *t)
+static void start_closer(struct env_timer *t)
 {
-	struct mount_notify *n = container_of(t, struct mount_notify, read_limit);
+	struct mount_notify *n = container_of(t, struct mount_notify, idle);
 
-	n->is_read_late = true;
-	fiber_group_interrupt(&n->fiber);
+	(void)fiber_group_start(&n->closer, loop_fibers(n->mount->loop), end_batch, n);
 }
 
+/* A read may wait for the store without end, and the replayer holds the file system meanwhile. */
 static void before_read(struct mount_notify *n)
 {
-	n->read_limit.fire = interrupt_read;
+	n->idle.fire = start_closer;
 	if (n->replayer)
-		env_timer_set(loop_env(n->mount->loop), &n->read_limit, now_ns(n) + NS_PER_S);
+		env_timer_set(loop_env(n->mount->loop), &n->idle, now_ns(n) + IDLE_NS);
+}
+
+static void stop_closer(struct mount_notify *n)
+{
+	env_timer_cancel(loop_env(n->mount->loop), &n->idle);
+	fiber_group_join(&n->closer);
 }
 
 static int after_read(struct replay *r, int err)
 {
-	struct mount_notify *n = r->notify;
-	bool was_late = n->is_read_late && !n->mount->stopping;
-
-	env_timer_cancel(loop_env(n->mount->loop), &n->read_limit);
-	n->is_read_late = false;
-	if (was_late)
-		fiber_interrupt_clear();
+	stop_closer(r->notify);
 	if (err == ERR_STALE)
 		return ENOENT;
-	r->err = was_late && err ? ERR_TIMEOUT : err;
-	return err ? EIO : 0;
+	r->err = err || r->notify->replayer ? err : ERR_TIMEOUT;
+	return r->err ? EIO : 0;
+}
+
+void replay_end_round(struct mount_notify *n)
+{
+	stop_closer(n);
+	end_batch(n);
 }
 
 /* ---- one call ---- */
@@ -98,6 +106,14 @@ static void want_attr(struct replay_call *c, uint64_t node)
 {
 	if (node && !replay_is_dummy(node))
 		c->attrs[c->attr_count++].ino = node;
+}
+
+/* While a file is open for writing, execve gives ETXTBSY. One that has yet to open it waits. */
+static bool may_be_running(struct mount *mt, const struct replay_call *c)
+{
+	const struct fs_attr *file = &c->attrs[c->attr_count - 1];
+
+	return file->mode & (S_IXUSR | S_IXGRP | S_IXOTH) && mount__pages_of(mt, file->ino);
 }
 
 /* EAGAIN: its plan has become wrong. */
@@ -121,6 +137,8 @@ static int call(struct replay *r, struct replay_call *c)
 		return errnum;
 	if (n->mount->stopping) /* nobody would answer */
 		return after_read(r, ERR_INTERRUPTED);
+	if (c->verb == REPLAY_CLOSE && may_be_running(n->mount, c))
+		return IN_USE;
 	c->old_ns = now_ns(n) + (FRESH_NS << r->tries);
 	n->call = c;
 	replayer_run(n->replayer, c);
@@ -160,8 +178,8 @@ static int enter_root(struct mount_notify *n, unsigned slot)
 	return c.errnum;
 }
 
-/* Lists the names from @dir upwards, as far as the replayer lacks them. A deleted directory has the
- * name that the kernel knows. */
+/* Lists the names from @dir upwards, as far as the replayer lacks them. A directory has the name that
+ * the kernel knows if it is deleted, or if the store may lack this mount's last change of it. */
 static int find_way(struct replay *r, unsigned slot, fs_ino dir, struct buf *way)
 {
 	struct mount_notify *n = r->notify;
@@ -175,7 +193,8 @@ static int find_way(struct replay *r, unsigned slot, fs_ino dir, struct buf *way
 			return ENOENT;
 		before_read(n);
 		errnum = after_read(r, fs_tracker_locate(n->tracker, dir, &at));
-		d = !errnum && at.is_gone ? mount__dentry_find(n->mount, dir) : NULL;
+		at.is_gone = !errnum && (at.is_gone || fs_tracker_is_own(n->tracker, dir));
+		d = at.is_gone ? mount__dentry_find(n->mount, dir) : NULL;
 		if (d && d->key) {
 			at.dir = d->parent;
 			snprintf(at.name, sizeof(at.name), "%s", mount__dentry_name(d->key).name);
@@ -190,6 +209,7 @@ static int find_way(struct replay *r, unsigned slot, fs_ino dir, struct buf *way
 
 static int reach(struct replay *r, unsigned slot, fs_ino dir)
 {
+	uint64_t namings = r->notify->mount->dentries->namings;
 	struct buf way = BUF_INIT;
 	int errnum = find_way(r, slot, dir, &way);
 
@@ -201,6 +221,7 @@ static int reach(struct replay *r, unsigned slot, fs_ino dir)
 		memcpy(&at, way.data + way.len, sizeof(at));
 		step = name_of(slot, &at, at.ino);
 		step.is_true = !at.is_gone;
+		step.namings = namings;
 		errnum = enter(r, &step);
 	}
 	buf_release(&way);
@@ -226,15 +247,17 @@ static int reach_hidden(struct replay *r, struct replay_name *out)
 
 /* ---- the inodes in the answers ---- */
 
-/* The inode's own watchers need the true one. But a lookup would fetch a directory from its place. */
+/* The inode's own watchers need the true one, and so does a program that is just opening the file.
+ * But a lookup would fetch a directory from its place. */
 static struct replay_name present(struct mount_notify *n, unsigned slot, const struct fs_event_name *at,
 				  bool may_be_true)
 {
 	const struct mount_dentry *d = mount__dentry_find(n->mount, at->ino);
 	struct mount_name name = {at->dir, at->name};
 	bool is_elsewhere = d && d->key && d != mount__dentry_named(n->mount, name);
+	bool is_needed = S_ISREG(at->type) || replay_kernel_has(n->mount, at->ino);
 
-	if (!at->ino || (may_be_true && !is_elsewhere && replay_kernel_has(n->mount, at->ino)))
+	if (!at->ino || (may_be_true && !is_elsewhere && is_needed))
 		return name_of(slot, at, at->ino);
 	return name_of(slot, at, replay_new_dummy(n, S_ISDIR(at->type)));
 }
@@ -288,22 +311,6 @@ static int replay_renamed(struct replay *r, struct replay_call *c)
 	return slot ? reach(r, slot, e->from.dir) : 0;
 }
 
-/* While a file is open for writing, execve gives ETXTBSY. */
-static int replay_closed(struct replay *r, struct replay_call *c)
-{
-	struct mount_notify *n = r->notify;
-	struct fs_attr a = {.ino = r->event->ino};
-	int errnum = 0;
-
-	if (replay_kernel_has(n->mount, a.ino)) {
-		before_read(n);
-		errnum = after_read(r, fs_tracker_stat(n->tracker, &a, 1));
-	}
-	c->verb = REPLAY_CLOSE;
-	c->names[0] = present(n, 0, &r->event->at, !(a.mode & (S_IXUSR | S_IXGRP | S_IXOTH)));
-	return errnum;
-}
-
 /* Where the kernel has the directory, its parent's watchers hear of it, too. */
 static int touch_dir(struct replay *r, fs_ino dir)
 {
@@ -328,9 +335,10 @@ static int replay_exactly(struct replay *r)
 	case FS_EVENT_DELETED: errnum = replay_deleted(r, &c); break;
 	case FS_EVENT_RENAMED:
 	case FS_EVENT_EXCHANGED: errnum = replay_renamed(r, &c); break;
-	case FS_EVENT_CLOSED: errnum = replay_closed(r, &c); break;
 	default:
-		c.verb = e->kind == FS_EVENT_WRITTEN ? REPLAY_MODIFY : REPLAY_ATTRIB;
+		c.verb = e->kind == FS_EVENT_CLOSED	 ? REPLAY_CLOSE
+			 : e->kind == FS_EVENT_WRITTEN ? REPLAY_MODIFY
+						       : REPLAY_ATTRIB;
 		c.names[0] = present(r->notify, 0, &e->at, true);
 	}
 	return errnum ? errnum : call(r, &c);
@@ -362,6 +370,16 @@ static int replay_weakly(struct replay *r)
 	return errnum;
 }
 
+/* If the mount did not know the thread, its calls would change the store. This one only looks. */
+static int prove_replayer(struct replay *r)
+{
+	struct replay_name unused;
+	int errnum = r->notify->knows_replayer ? 0 : reach_hidden(r, &unused);
+
+	r->notify->knows_replayer = errnum == 0;
+	return errnum == ENOENT ? EPERM : errnum;
+}
+
 static int try_often(struct replay *r, int (*how)(struct replay *r))
 {
 	struct mount_notify *n = r->notify;
@@ -369,10 +387,11 @@ static int try_often(struct replay *r, int (*how)(struct replay *r))
 
 	for (r->tries = 0; errnum == EAGAIN && r->tries < TRIES && !r->err; r->tries++) {
 		if (r->tries > 1) {
-			replay_end_batch(n);
+			end_batch(n);
 			r->err = fiber_sleep(PAUSE_NS << (r->tries - 2));
 		}
 		errnum = begin_batch(r);
+		errnum = errnum ? errnum : prove_replayer(r);
 		if (!errnum && fs_tracker_event_holds(n->tracker))
 			errnum = how(r);
 	}
@@ -402,8 +421,10 @@ static void note_failure(struct mount_notify *n, const struct fs_event *e, int e
 static int replay_one(struct mount_notify *n, const struct fs_event *e)
 {
 	struct replay r = {n, e, .err = 0};
-	int errnum = try_often(&r, replay_exactly);
+	int errnum;
 
+	stop_closer(n);
+	errnum = try_often(&r, replay_exactly);
 	if (errnum && errnum != ENOENT && !r.err) {
 		int first = errnum;
 
@@ -413,6 +434,7 @@ static int replay_one(struct mount_notify *n, const struct fs_event *e)
 	if (errnum && errnum != ENOENT && errnum != IN_USE && !r.err)
 		note_failure(n, e, errnum);
 	n->replays += !r.err;
+	before_read(n);
 	return r.err;
 }
 

@@ -51,6 +51,7 @@ struct replay_name {
 	bool is_free; /* no program uses the kernel's other inode `other` under that name */
 	fs_ino other;
 	uint64_t searches; /* as of that verdict */
+	uint64_t namings; /* of a step to a directory: mount_dentries.namings before its plan */
 	bool was_asked;
 };
 
@@ -92,15 +93,16 @@ struct mount_notify {
 	uint64_t batch_ns, searches; /* at the batch's start */
 	struct replay_call *call;    /* under way; or NULL */
 	uint32_t answers;	     /* fibers that use it */
-	struct env_timer read_limit;
-	bool is_read_late;
+	struct env_timer idle;	     /* starts the closer, while the tracker waits for the store */
+	struct fiber_group closer;
+	bool knows_replayer; /* by its thread id, as a first lookup has proved */
 	uint64_t last_dummy;
 	char hidden[40]; /* the name of a dummy directory in the root */
 };
 
 /* ---- mount_replay.c ---- */
 int replay_event(void *notify, const struct fs_event *e); /* the tracker's `tell` */
-void replay_end_batch(struct mount_notify *n);
+void replay_end_round(struct mount_notify *n);
 uint64_t replay_new_dummy(struct mount_notify *n, bool is_dir);
 
 /* ---- mount_ahead.c ---- */

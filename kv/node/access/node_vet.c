@@ -1,6 +1,7 @@
 /* Holds the commands of a closed store's clients to their warrants. If only meta can tell whether an id
  * is good, the caller gets ERR_BUSY while a fiber asks. */
 #include "base/err.h"
+#include "kv/feed_wire.h"
 #include "kv/node/node_internal.h"
 
 #define PACE_NS	 (500 * NS_PER_MS) /* a session takes two steps: its id, and its record */
@@ -160,6 +161,15 @@ static bool is_live_call(const struct kv_caller *c, const struct kv_group_reques
 	       !(c->type == KV_READ && tsm_read_is_pinned(q->body));
 }
 
+/* Watchers take the notice of a close as proof that a file is complete. */
+static bool is_notice(const struct kv_caller *c, struct slice body)
+{
+	struct kv_feed_request q;
+
+	return (c->type == KV_WATCH || c->type == KV_KEEP) && kv_feed_request_decode(body, &q) == 0 &&
+	       q.op == KV_FEED_NOTICES;
+}
+
 bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_request *q)
 {
 	struct node_conn *conn = kv__vetted_conn(n, c);
@@ -169,7 +179,8 @@ bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_reque
 
 	if (!conn)
 		return true;
-	if (conn->identity.mirror && is_live_call(c, q)) {
+	if ((conn->identity.mirror && is_live_call(c, q)) ||
+	    (conn->identity.role < KV_ROLE_MOUNT && is_notice(c, q->body))) {
 		kv__refuse(n, c, KV_REFUSED_ROLE);
 		return false;
 	}

@@ -45,6 +45,16 @@ test_locks_and_open_files_stay_within_the_mount() {
 	rm "$MNT/doomed"
 	never cat <&7
 }
+test_it_hears_of_changes() {
+	mkdir "$T/view" "$MNT/heard"
+	as reader px mount "$EP" "$T/view" -o notify=/heard
+	inotifywait -t 30 -e close_write "$T/view/heard" 2>"$T/listener" &
+	until_true 30 grep -q established "$T/listener"
+	echo one >"$MNT/heard/file"
+	wait $!
+	grep " $T/view fuse.paxfs ro," /proc/mounts
+	umount "$T/view"
+}
 test_it_leaves_no_trace() {
 	px clients | grep " reader .*:$MNT2\$"
 	as writer px clients -o json | jq -e 'all(has("pass") | not)'

@@ -131,6 +131,24 @@ terminate() { kill "$ANCHOR"; }
 test_an_unmount_amid_replays() { ends_amid_replays timeout 5 umount "$MNT2"; }
 test_sigterm_amid_replays() { ends_amid_replays terminate; }
 
+replayers() { cat /proc/"$(server_of "$ANCHOR")"/task/*/comm | grep -c replayer; }
+no_replayer() { ! replayers; }
+test_an_outage_ends_a_batch() {
+	local status=0
+	new_tree
+	mkdir -p "$W.out/top/$(printf 'd/%.0s' {1..300})"
+	# shellcheck disable=SC2016 # the inner shell expands it
+	helper bash -c 'inotifywait -e moved_to "$0" && kill -STOP "$@"' "$S" "$(node_pid 1)" "$(node_pid 2)" \
+		"$(node_pid 3)" 2>"$T/events.err"
+	until_true 30 grep -q 'Watches established' "$T/events.err"
+	mv "$W.out/top" "$W/" 3>&- &
+	wait "$(tail -n 1 "$T/helpers")"
+	until_true 5 no_replayer || status=$?
+	for node in 1 2 3; do kill_node $node CONT; done
+	wait $!
+	return $status
+}
+
 overrun_the_ring() {
 	# shellcheck disable=SC2016 # perl expands it
 	timeout 60 perl -e 'for (1 .. 20000) { open my $f, ">", sprintf "%s/d2/%0200d", $ARGV[0], $_ or die $! }' "$W" &&

@@ -88,7 +88,7 @@ test_a_remount_keeps_the_events() {
 	new_tree
 	listen events "$S"
 	ln -sf "$PAXFS" "$T/mount.paxfs"
-	"$T/mount.paxfs" "$PAXFS_ENDPOINTS" "$MNT2" -o remount,ro
+	"$T/mount.paxfs" "$PAXFS_ENDPOINTS" "$MNT2" -o remount,ro 2>&1 | grep 'only .* is read-only now'
 	! touch "$S/file" || die "a read-only mount has made a file"
 	catch_up
 }
@@ -236,13 +236,37 @@ test_a_directory_that_left_keeps_its_entries() {
 test_execve_never_fails() {
 	local i
 	new_tree
-	cp /bin/true "$W/program"
+	cp /bin/readlink "$W/program"
 	listen events "$S"
 	helper bash -c "while :; do : >>'$W/program'; done"
 	until_true 20 grep -q 'CLOSE_WRITE,CLOSE ./program' "$T/events"
 	for i in $(seq 500); do
-		"$S/program"
+		[ "$("$S/program" /proc/self/exe)" = "$S/program" ]
 	done
+}
+
+renames_beside_replays() { # renames_beside_replays OPTIONS
+	new_tree "$1"
+	mkdir -p "$W/a/work"
+	listen events "$S"
+	helper env -C "$W/a/work" bash -c 'while :; do echo line >>log; done'
+	hears 'MODIFY ./a/work/log'
+	# shellcheck disable=SC2016 # perl expands it
+	env -C "$S/a/work" perl -MPOSIX -e '($from, $to) = qw(a b);
+		for (1 .. 300) {
+			rename "$ARGV[0]/$from", "$ARGV[0]/$to" or die $!;
+			select undef, undef, undef, 0.005;
+			getcwd eq "$ARGV[0]/$to/work" or die "the working directory is ", getcwd;
+			($from, $to) = ($to, $from);
+		}' "$S"
+}
+test_a_replay_undoes_no_rename() { renames_beside_replays rw; }
+
+test_a_limit_on_file_sizes_ends_no_mount() {
+	ulimit -f 1048576
+	new_tree
+	listen events "$S"
+	catch_up
 }
 
 test_a_log_rotates_while_it_is_open() {

@@ -46,6 +46,7 @@ int mount_args_open_log(const struct mount_args *a, const char *dir, struct msg 
 		log_syslog_start();
 	logger_heed_hangup();
 	signal(SIGPIPE, SIG_IGN);
+	signal(SIGXFSZ, SIG_IGN); /* the journal of -o notify lies far into its file */
 	return err;
 }
 

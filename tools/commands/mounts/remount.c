@@ -91,13 +91,19 @@ static int apply(const char *path, unsigned long flags, struct msg *m)
 int remount(const char *path, const struct mount_options *o, const char *typed, struct msg *m)
 {
 	struct mount_row row = row_at(path);
+	unsigned long flags;
 	char *running;
 	int err;
 
 	if (!row.paxfs)
 		return msg_set(m, ERR_NOT_FOUND, "%s is not a mount of paxfs", path);
 	running = mount_upgrade_options(&row);
-	err = apply(path, flags_of(o) | running_flags(running ? running : typed), m);
+	flags = flags_of(o) | running_flags(running ? running : typed);
+	err = apply(path, flags, m);
+	if (!err && flags & MS_BIND && flags & MS_RDONLY)
+		cli_error(0, "warning: with option notify, only %s is read-only now. To protect its "
+			     "bind mounts and containers too, unmount it and mount it with ro",
+			  path);
 	if (!err)
 		warn_of_options(&row, running, typed);
 	mem_free(running);

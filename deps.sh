@@ -70,6 +70,8 @@ for package in "${missing[@]}"; do
 	case $package in
 	prometheus | nfs-ganesha | postgresql) services+=("$package") ;;
 	rpcbind) services+=(rpcbind rpcbind.socket nfs-common nfs-client.target) ;;
+	nginx-light) services+=(nginx) ;;
+	syncthing) services+=(syncthing-resume) ;;
 	samba) services+=(smbd nmbd samba-ad-dc) ;;
 	esac
 done
@@ -86,7 +88,8 @@ if [ ${#services[@]} -gt 0 ]; then
 	trap leave_no_service EXIT
 	if [ ! -e $policy ]; then
 		own_policy=true
-		printf '#!/bin/sh\ncase "$*" in *prometheus* | *nfs* | *rpc* | *mbd* | *samba* | *postgres*) exit 101 ;; esac\n' |
+		printf '#!/bin/sh\ncase "$*" in %s) exit 101 ;; esac\n' \
+			'*prometheus* | *nfs* | *rpc* | *mbd* | *samba* | *postgres* | *nginx* | *syncthing*' |
 			"${as_root[@]}" install /dev/stdin $policy
 	fi
 fi

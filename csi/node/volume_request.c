@@ -36,12 +36,15 @@ int volume_request_path(ProtobufCBinaryData text, const char *what, char path[PA
 
 static bool is_allowed(const char *option)
 {
+	const char *signs;
 	char word[32];
 
-	for (const char *c = option; *c; c++)
-		if (!isalnum((unsigned char)*c) && !strchr("=._-:@+", *c))
-			return false;
 	snprintf(word, sizeof(word), " %.*s ", (int)strcspn(option, "="), option);
+	/* The path of notify begins at the volume's root, and a mount refuses "..". */
+	signs = strcmp(word, " notify ") == 0 ? "=._-:@+/" : "=._-:@+";
+	for (const char *c = option; *c; c++)
+		if (!isalnum((unsigned char)*c) && !strchr(signs, *c))
+			return false;
 	return strstr(allowed, word) != NULL;
 }
 

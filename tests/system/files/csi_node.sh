@@ -309,6 +309,33 @@ test_ro_outlasts_a_remount() {
 	release a /a one
 }
 
+pods_hear() { # pods_hear NAME POD...: of a new file that another mount writes
+	local pod pids=() pid
+	for pod in "${@:2}"; do
+		: >"$T/$pod.err"
+		inotifywait -t 30 -e close_write --format %f "$K/pods/$pod/conf/app" >"$T/$pod.out" 2>"$T/$pod.err" 3>&- &
+		pids+=($!)
+		until_true 30 grep 'Watches established' "$T/$pod.err"
+	done
+	echo text >"$MNT/watched/conf/app/$1"
+	for pid in "${pids[@]}"; do wait "$pid"; done
+	for pod in "${@:2}"; do gives "$1" cat "$T/$pod.out"; done
+}
+test_notify_reaches_pods() {
+	local options
+	mkdir -p "$MNT/watched/conf/app"
+	for options in notify notify=/conf/app ro,notify; do
+		publish watched /watched one $options
+		READ_ONLY=1 publish watched /watched two $options
+		exits 1 Read-only touch "$K/pods/two/f"
+		pods_hear "new$RANDOM" one two
+		release watched /watched one two
+	done
+	exits 3 notify stage watched /watched notify=/../b
+	exits 3 'not allowed' stage watched /watched control_dir=a/b
+	mounts_are 0
+}
+
 test_only_an_anchor_keeps_another_out() {
 	local old
 	old=$(<"$T/csi-anchor.pid")

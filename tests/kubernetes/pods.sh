@@ -102,6 +102,25 @@ metrics() {
 metrics_agree() { prints "$(within filler 'df -B1 --output=size,used,avail,iused . | tail -n 1 | xargs' || echo none)" metrics; }
 test_metrics_agree_with_df() { soon metrics_agree; }
 
+# The image has no inotifywait. This program prints the name of the first file that is closed after a write.
+WATCHER='my ($init, $add) = `uname -m` =~ /x86_64/ ? (294, 254) : (26, 27);
+	my ($dir, $close_write, $fd) = ("/data", 8, syscall($init, 0));
+	syscall($add, $fd, $dir, $close_write) > 0 && open(my $events, "<&=", $fd) or die $!;
+	$| = 1; print "watching\n";
+	sysread($events, my $event, 4096); print "closed ", unpack("x16 Z*", $event), "\n"'
+test_notify() {
+	local name
+	class notifying notify
+	claim watched 1Gi notifying
+	pod author node1 watched
+	pod watcher node2 watched perl -e "$WATCHER"
+	SOURCE='readOnly: true' pod ro-watcher node2 watched perl -e "$WATCHER"
+	started author watcher ro-watcher
+	for name in watcher ro-watcher; do soon shows watching kubectl logs $name; done
+	within author 'echo text >news'
+	for name in watcher ro-watcher; do soon shows 'closed news' kubectl logs $name; done
+}
+
 test_one_pod_only() {
 	claim single 1Gi paxfs ReadWriteOncePod
 	pod first node1 single

@@ -113,7 +113,9 @@ watchers_write() { # watchers_write OPTION FILES
 	local dir=tree/$round.${1/=/_} begin
 
 	calls_mount "$1"
-	mkdir -p "$mnt/$dir/c0"
+	mkdir -p "$mnt/$dir/c0" "$new/warm.${dir#*/}"
+	calls_loop create "$new/warm.${dir#*/}" "$(scaled 300)" 1 # an idle store starts slowly
+	sync "$new/warm.${dir#*/}"
 	[ "$peer" = paxfs ] || watchers_listen "$dir/c0"
 	begin=$EPOCHREALTIME
 	# shellcheck disable=SC2016 # perl expands it
@@ -132,7 +134,7 @@ watchers_writer() {
 	for round in $(seq "$REPS"); do
 		for turn in 0 1; do
 			calls_with "${peers[(turn + round) % 2]}" watchers_write rw "$(scaled 300)"
-			calls_with "${peers[(turn + round) % 2]}" watchers_write cache=fsync "$(scaled 2000)"
+			calls_with "${peers[(turn + round) % 2]}" watchers_write cache=fsync "$(scaled 1000)"
 		done
 	done
 }

@@ -94,8 +94,9 @@ bool fs_tracker_is_own(const struct fs_tracker *t, fs_ino ino); /* a program is 
 
 /* ---- the stored state, read as the tracker reads it ---- */
 
-/* Fills each of @attrs by its `ino`. One that the store has deleted gets mode 0. */
-int fs_tracker_stat(struct fs_tracker *t, struct fs_attr *attrs, uint32_t count);
+/* Fills each of @attrs by its `ino`. One that the store has deleted gets mode 0. A read of this
+ * round will do, if it began at @since_ns or later. */
+int fs_tracker_stat(struct fs_tracker *t, uint64_t since_ns, struct fs_attr *attrs, uint32_t count);
 /* The parent and the name of @dir; the last known ones if it is deleted. ERR_STALE: unknown. */
 int fs_tracker_locate(struct fs_tracker *t, fs_ino dir, struct fs_event_name *out);
 

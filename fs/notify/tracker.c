@@ -268,6 +268,7 @@ int fs_tracker_round(struct fs_tracker *t)
 
 	CHECK(!t->due && !t->findings);
 	t->has_deferred = false;
+	t->round_ns = now_ns(t);
 	tracker__own_expire(t);
 	while (t->notices && t->notices->until <= now_ns(t))
 		tracker__unmark(&t->notices, t->notices); /* NOLINT(*Malloc): the head moves on */
@@ -399,6 +400,7 @@ void fs_tracker_path(const struct fs_tracker *t, fs_ino dir, struct buf *out)
 int tracker__read_inodes(struct fs_tracker *t, const fs_ino *inos, uint32_t count, bool settled,
 			 struct fs_inode *recs)
 {
+	uint64_t asked_ns = now_ns(t);
 	struct fs_op op;
 	int err = 0;
 
@@ -417,21 +419,28 @@ int tracker__read_inodes(struct fs_tracker *t, const fs_ino *inos, uint32_t coun
 
 		if (v->status != 0 || fs__inode_decode(v->value, &recs[i]) != 0)
 			recs[i] = (struct fs_inode){0};
+		t->recent[inos[i] % TRACKER_RECENT] = (struct recent){inos[i], asked_ns, recs[i]};
 	}
 	fs__op_end(&op);
 	return err;
 }
 
-int fs_tracker_stat(struct fs_tracker *t, struct fs_attr *attrs, uint32_t count)
+int fs_tracker_stat(struct fs_tracker *t, uint64_t since_ns, struct fs_attr *attrs, uint32_t count)
 {
 	struct fs_inode recs[8];
 	fs_ino inos[8] = {0};
+	bool has_all = true;
 	int err;
 
 	CHECK(count <= 8);
-	for (uint32_t i = 0; i < count; i++)
+	for (uint32_t i = 0; i < count; i++) {
+		const struct recent *r = &t->recent[attrs[i].ino % TRACKER_RECENT];
+
 		inos[i] = attrs[i].ino;
-	err = tracker__read_inodes(t, inos, count, false, recs);
+		recs[i] = r->rec;
+		has_all &= r->ino == inos[i] && r->asked_ns >= since_ns && r->asked_ns >= t->round_ns;
+	}
+	err = has_all ? 0 : tracker__read_inodes(t, inos, count, false, recs);
 	for (uint32_t i = 0; !err && i < count; i++)
 		fs__attr(t->reader, inos[i], &recs[i], &attrs[i]);
 	return err;

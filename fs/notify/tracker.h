@@ -7,6 +7,7 @@
 #include "kv/feed.h"
 
 #define TRACKER_BATCH 256u /* names or inodes of one read */
+#define TRACKER_RECENT 1021u /* a prime, because numbers come in steps */
 #define TRACKER_CLOSE_NS (30 * NS_PER_S) /* without a write or a notice, a file counts as closed */
 
 /* A name that may differ from the picture. Once it is read and does, it is a *finding*. */
@@ -34,6 +35,12 @@ struct mark { /* of an inode, or of the hash of a name. A table has the oldest f
 	uint64_t id;
 	uint64_t until;	 /* a time; for `own`, the number of a batch */
 	uint32_t value;	 /* enum closing; for `own`, the transactions under way */
+};
+
+struct recent { /* an inode that this round has read */
+	fs_ino ino;
+	uint64_t asked_ns;
+	struct fs_inode rec;
 };
 
 enum closing { CLOSING_NONE, CLOSING_SILENT, CLOSING_DONE, CLOSING_CLOSED };
@@ -66,6 +73,8 @@ struct fs_tracker {
 		uint64_t ids[2]; /* in `own` */
 		bool is_taken;
 	} telling;
+	struct recent recent[TRACKER_RECENT];
+	uint64_t round_ns;		   /* its start */
 	uint64_t saved_bytes, whole_bytes; /* since the last whole picture; of that one */
 };
 

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <linux/mount.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -66,8 +67,11 @@ static void tracker_main(void *notify)
 	struct mount *mt = n->mount;
 
 	while (!mt->stopping && fs_tracker_wait(n->tracker) == 0) {
+		bool was_listing = fs_tracker_is_listing(n->tracker);
 		int err = fs_tracker_round(n->tracker);
 
+		if (was_listing)
+			(void)malloc_trim(0);
 		replay_end_round(n);
 		n->knows_ahead |= !err;
 		fiber_cond_broadcast(&n->progress);

@@ -11,7 +11,7 @@
 
 #define BATCH_NS     (200 * NS_PER_MS) /* then the replayer lets go of the file system */
 #define IDLE_NS	     NS_PER_S	       /* ... or after so long without a call */
-#define FRESH_NS     (100 * NS_PER_MS) /* the age of attributes in an answer; doubles with each try */
+#define FRESH_NS     (100 * NS_PER_MS) /* of attributes, before a call and in it; doubles with tries */
 #define PAUSE_NS     (5 * NS_PER_MS)   /* before the second try; doubles, too */
 #define TRIES	     10u	       /* outlast the names that the kernel keeps with cache=close */
 #define DEPTH_MAX    4096u
@@ -120,6 +120,7 @@ static bool may_be_running(struct mount *mt, const struct replay_call *c)
 static int call(struct replay *r, struct replay_call *c)
 {
 	struct mount_notify *n = r->notify;
+	uint64_t since_ns;
 	int errnum;
 
 	for (struct replay_name *at = c->names; at < c->names + 2 && at->dir; at++) {
@@ -132,7 +133,8 @@ static int call(struct replay *r, struct replay_call *c)
 	}
 	c->changes = n->mount->pages.changes;
 	before_read(n);
-	errnum = after_read(r, fs_tracker_stat(n->tracker, c->attrs, c->attr_count));
+	since_ns = now_ns(n) - (r->tries ? 0 : FRESH_NS);
+	errnum = after_read(r, fs_tracker_stat(n->tracker, since_ns, c->attrs, c->attr_count));
 	if (errnum)
 		return errnum;
 	if (n->mount->stopping) /* nobody would answer */

@@ -4,7 +4,8 @@
 . "$(dirname "$0")/../lib/notify_lib.sh"
 
 # The events of one step come in any order, and may be merged.
-events_since() { tail -n +$(($2 + 1)) "$T/$1" | grep -v '/mark\.' | sort -u; }
+# inotifywait hears the MOVE_SELF of a directory that moves in only if it adds its watch amid the rename.
+events_since() { tail -n +$(($2 + 1)) "$T/$1" | grep -v -e '/mark\.' -e '^MOVE_SELF ./guest/$' | sort -u; }
 same_events() { [ "$(events_since local "$local_lines")" = "$(events_since events "$lines")" ]; }
 local_heard() { grep -q "DELETE ./$1" "$T/local"; }
 step() { # step COMMAND: runs in the local tree and in the writer's
@@ -57,12 +58,12 @@ like_a_local_disk() { # like_a_local_disk WRITER_OPTIONS [SUBSCRIBER_OPTIONS]
 	step 'echo new >new'
 	step 'exchange new far3/other'
 	step 'mv new far3/other'
-	step 'echo in >../outside/in && mkdir -p ../outside/dir/sub && echo in >../outside/dir/sub/file'
+	step 'echo in >../outside/in && mkdir -p ../outside/guest/sub && echo in >../outside/guest/sub/file'
 	step 'mv ../outside/in .'
-	step 'mv ../outside/dir .'
+	step 'mv ../outside/guest .'
 	step 'mv in ../outside/'
 	step 'cp /bin/true program'
-	step 'rm -r dir'
+	step 'rm -r guest'
 	step 'rm far3/other pipe current program'
 	step 'rmdir far2/moved'
 	no_replay_failed

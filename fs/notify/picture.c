@@ -66,11 +66,12 @@ bool picture_is_below(const struct picture_inode *n, const struct picture_inode 
 
 struct picture_facts picture_facts_of(const struct fs_inode *rec)
 {
-	uint64_t hash = (uint64_t)rec->uid << 32 | rec->gid;
+	uint64_t hash = (uint64_t)rec->uid << 32 | rec->gid, mtime = (uint64_t)rec->mtime_ns;
 
 	hash = splitmix64(&hash) ^ rec->perm_version;
 	hash = splitmix64(&hash) ^ rec->perm;
-	return (struct picture_facts){rec->data_version, rec->ctime_ns, (uint32_t)splitmix64(&hash),
+	return (struct picture_facts){rec->ctime_ns, (uint32_t)rec->data_version,
+				      (uint32_t)splitmix64(&mtime) | 1, (uint32_t)splitmix64(&hash),
 				      rec->nlink};
 }
 
@@ -234,6 +235,7 @@ void picture_put_facts(struct buf *out, fs_ino ino, const struct picture_facts *
 	enc_u64(out, ino);
 	enc_u64(out, f->data_version);
 	enc_i64(out, f->ctime_ns);
+	enc_u64(out, f->mtime);
 	enc_u64(out, f->rights);
 	enc_u64(out, f->nlink);
 	enc_bool(out, is_unclosed);
@@ -256,8 +258,9 @@ static void apply_facts(const struct picture *p, struct dec *d)
 	struct picture_facts f;
 	bool is_unclosed;
 
-	f.data_version = dec_u64(d);
+	f.data_version = dec_u32(d);
 	f.ctime_ns = dec_i64(d);
+	f.mtime = dec_u32(d);
 	f.rights = dec_u32(d);
 	f.nlink = dec_u32(d);
 	is_unclosed = dec_bool(d);

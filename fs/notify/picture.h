@@ -21,8 +21,9 @@ struct picture_name {
 RB_HEAD(picture_names, picture_name);
 
 struct picture_facts {
-	uint64_t data_version;
 	int64_t ctime_ns;
+	uint32_t data_version; /* its low bits */
+	uint32_t mtime;	       /* a hash; 0: unknown */
 	uint32_t rights; /* a hash of mode, owners and ACL */
 	uint32_t nlink;	 /* 0: only the ctime is known */
 };

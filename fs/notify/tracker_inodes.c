@@ -117,8 +117,11 @@ static int tell_changes(struct fs_tracker *t, struct picture_inode *inode,
 	int err = 0;
 
 	has_attributes |= was.nlink && now->rights != was.rights;
+	/* The event of a rename or a link may have taken the ctime of this change. */
+	has_attributes |= was.mtime && now->mtime != was.mtime && !has_data && inode->type != FS_T_DIR;
 	*written = inode->type == FS_T_FILE && has_data && (was.data_version || is_newer);
 	between.data_version = now->data_version;
+	between.mtime = now->mtime;
 	if (*written)
 		err = tell_names(t, inode, FS_EVENT_WRITTEN, has_attributes ? &between : now, told);
 	if (*written && *told)
@@ -134,7 +137,8 @@ static int tell_changes(struct fs_tracker *t, struct picture_inode *inode,
 static int read_again_if_older(struct fs_tracker *t, const struct picture_inode *inode,
 			       struct fs_inode *rec)
 {
-	if (rec->ctime_ns >= inode->facts.ctime_ns && rec->data_version >= inode->facts.data_version)
+	if (rec->ctime_ns >= inode->facts.ctime_ns &&
+	    (uint32_t)rec->data_version >= inode->facts.data_version)
 		return 0;
 	return tracker__read_inodes(t, &inode->ino, 1, true, rec);
 }

@@ -91,7 +91,7 @@ static void record_names(struct fs_tracker *t, const struct txn_mini *m, enum tx
 	buf_release(&records);
 }
 
-/* The new rights and links are not known here. The next read takes them, if the ctime is this one. */
+/* The new rights, links and mtime are not known here. The next read takes them, if the ctime is this one. */
 static void note_inode(struct fs_tracker *t, struct picture_inode *inode, const struct txn_mut *u,
 		       int64_t stamp)
 {
@@ -103,7 +103,9 @@ static void note_inode(struct fs_tracker *t, struct picture_inode *inode, const 
 	else if (facts->ctime_ns == 0 && inode->type == FS_T_DIR)
 		tracker__moved_in(t, inode, stamp);
 	if (u->kind == TXN_ADD && u->field.offset == FS_F_DATA_VERSION.offset && facts->data_version)
-		facts->data_version += u->number;
+		facts->data_version += (uint32_t)u->number;
+	if (u->kind != TXN_PUT)
+		facts->mtime = 0;
 	if (u->kind == TXN_SET || (u->kind == TXN_ADD && u->field.offset == FS_F_NLINK.offset &&
 				   inode->type != FS_T_DIR))
 		facts->nlink = 0;

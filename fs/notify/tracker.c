@@ -239,6 +239,32 @@ static void end_moves(struct fs_tracker *t)
 	t->moved_ns = 0;
 }
 
+bool tracker__reaches(struct fs_tracker *t, fs_ino dir)
+{
+	const struct picture_inode *d = picture_inode(&t->picture, dir);
+
+	if (picture_is_below(d, t->picture.root))
+		return true;
+	if (d)
+		buf_add(&t->skipped, &dir, sizeof(dir));
+	buf_must(&t->skipped);
+	return false;
+}
+
+/* A program here may have moved such a directory out of the trees and back, with all below it. */
+static void relist_skipped(struct fs_tracker *t)
+{
+	const fs_ino *dirs = (const void *)t->skipped.data;
+
+	for (size_t i = 0; i < t->skipped.len / sizeof(*dirs); i++) {
+		struct picture_inode *dir = picture_inode(&t->picture, dirs[i]);
+
+		if (dir)
+			picture_relist(&t->picture, dir);
+	}
+	buf_release(&t->skipped);
+}
+
 static void save_whole(struct fs_tracker *t)
 {
 	struct buf records = BUF_INIT;
@@ -281,6 +307,7 @@ int fs_tracker_round(struct fs_tracker *t)
 	forget_all(&t->due);
 	forget_all(&t->findings);
 	picture_collect(&t->picture);
+	relist_skipped(t);
 	if (err) {
 		t->is_stale = true;
 		return err;

@@ -65,6 +65,7 @@ static int tell_names(struct fs_tracker *t, struct picture_inode *inode, enum fs
 			buf_add(&events, &e.at, sizeof(e.at));
 	}
 	buf_must(&events);
+	*told &= events.len > 0; /* a program here has moved it out, and may move it back */
 	for (size_t at = 0; !err && *told && at < events.len; at += sizeof(e.at)) {
 		memcpy(&e.at, events.data + at, sizeof(e.at));
 		if (at + sizeof(e.at) == events.len)

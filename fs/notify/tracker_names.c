@@ -14,11 +14,6 @@ struct batch {
 
 /* ---- reading names ---- */
 
-static bool is_tracked(const struct fs_tracker *t, fs_ino dir)
-{
-	return picture_is_below(picture_inode(&t->picture, dir), t->picture.root);
-}
-
 static void take_due(struct fs_tracker *t, struct batch *b, struct fs_op *op)
 {
 	while (t->due && b->count < TRACKER_BATCH) {
@@ -26,7 +21,8 @@ static void take_due(struct fs_tracker *t, struct batch *b, struct fs_op *op)
 		struct fs_name n;
 
 		HASH_DEL(t->due, d);
-		if (is_tracked(t, d->dir) && fs__name_init(t->reader, d->dir, doubt_text(d), &n) == 0) {
+		if (tracker__reaches(t, d->dir) &&
+		    fs__name_init(t->reader, d->dir, doubt_text(d), &n) == 0) {
 			txn_get(&op->m, fs__key_slice(&n.key));
 			b->names[b->count++] = d;
 		} else {
@@ -304,7 +300,7 @@ static int read_all(struct fs_tracker *t, struct batch *b)
 		dir = picture_inode(&t->picture, ino);
 		if (dir && dir->is_unlisted) {
 			dir->is_unlisted = false;
-			err = is_tracked(t, ino) ? list(t, dir, b) : 0;
+			err = tracker__reaches(t, ino) ? list(t, dir, b) : 0;
 		}
 		if (!err && (unlisted->len == 0 || HASH_COUNT(t->due) >= TRACKER_BATCH))
 			err = read_due(t, b);

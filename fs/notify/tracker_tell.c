@@ -135,6 +135,10 @@ static int tell_added(struct fs_tracker *t, const struct doubt *f, bool *told)
 	struct picture_facts facts = is_new ? f->facts : inode->facts;
 	int err;
 
+	/* A program here has moved it out. Its entries need events, so this round must free them. */
+	*told = RB_EMPTY(&inode->entries);
+	if (!*told)
+		return 0;
 	describe(t, f, &e.at);
 	e.is_implied = dir->has_moved_in && f->facts.ctime_ns <= t->moved_ns;
 	e.has_data &= f->facts.nlink == 1;
@@ -268,11 +272,11 @@ static int fill_name(struct fs_tracker *t, struct doubt *f, bool forced, enum ou
 	return err;
 }
 
-static bool is_tracked(const struct fs_tracker *t, const struct doubt *f)
+static bool is_tracked(struct fs_tracker *t, const struct doubt *f)
 {
 	const struct picture_inode *dir = picture_inode(&t->picture, f->dir);
 
-	return picture_is_below(dir, t->picture.root) &&
+	return tracker__reaches(t, f->dir) &&
 	       picture_step_of(&t->picture, dir, doubt_text(f)) != PICTURE_OUTSIDE;
 }
 

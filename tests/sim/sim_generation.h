@@ -29,7 +29,8 @@
 	X(QUERIES, "changes between snapshots, digests")                                           \
 	X(FULL_PAGES, "segments that hold a full page of a moving shard")                         \
 	X(FORKED_MAP, "a shard that moves in only one history of a fork")                      \
-	X(NEAR, "version 3 of the file system; records that are synced beside their cells")
+	X(NEAR, "version 3 of the file system; records that are synced beside their cells")         \
+	X(TRACKERS, "subscribers with trackers")
 
 enum sim_generation {
 	SIM_GEN_NONE,

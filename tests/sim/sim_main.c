@@ -79,7 +79,7 @@ static void usage(FILE *f)
 	      "      --marks        prints the coverage marks that each seed reaches\n"
 	      "      --twice        runs each seed twice, and compares\n"
 	      "      --calm         no faults, a light load: for measuring speed\n"
-	      "      --load KIND    kv, fs, both, views, close, fsync, volumes, guarded\n"
+	      "      --load KIND    kv, fs, both, views, close, fsync, volumes, guarded, trackers\n"
 	      "                     (default: drawn);\n"
 	      "                     leases: their load and faults only\n"
 	      "      --members HOW  fixed, or changing by operators (default: every fourth seed)\n"
@@ -142,9 +142,11 @@ static enum sim_load load_kind(const char *text)
 		return SIM_LOAD_VOLUMES;
 	if (strcmp(text, "guarded") == 0)
 		return SIM_LOAD_GUARDED;
+	if (strcmp(text, "trackers") == 0)
+		return SIM_LOAD_TRACKERS;
 	fprintf(stderr,
-		"paxfs-sim: --load: kv, fs, both, views, close, fsync, volumes, guarded or leases, "
-		"not %s\n",
+		"paxfs-sim: --load: kv, fs, both, views, close, fsync, volumes, guarded, trackers "
+		"or leases, not %s\n",
 		text);
 	exit(2);
 }

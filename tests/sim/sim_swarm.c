@@ -24,6 +24,7 @@
 #include "tests/sim/workloads/sim_shards.h"
 #include "tests/sim/workloads/sim_snaps.h"
 #include "tests/sim/workloads/sim_guarded.h"
+#include "tests/sim/workloads/sim_trackers.h"
 #include "tests/sim/workloads/sim_volumes.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_net.h"
@@ -99,6 +100,8 @@ static enum sim_load draw_kind(uint64_t seed, const struct sim_swarm_options *o)
 		return o->load ? o->load : SIM_LOAD_KV;
 	if (sim_draws(SIM_GEN_GUARDED) && seed % 17 == 3 && !o->attack && !o->has_door && !o->has_disks)
 		return SIM_LOAD_GUARDED;
+	if (sim_draws(SIM_GEN_TRACKERS) && seed % 19 == 2 && !o->attack && !o->has_door && !o->has_disks)
+		return SIM_LOAD_TRACKERS;
 	if (sim_draws(SIM_GEN_VIEWS) && !o->attack && (h >> 42) % 5 == 0)
 		return SIM_LOAD_VIEWS;
 	if (sim_draws(SIM_GEN_CLOSE) && !o->attack && (h >> 42) % 5 == 1)
@@ -207,10 +210,10 @@ static void draw_fsync(struct sim_cluster_config *c, struct sim_fs_config *f,
 	f->locks /= 4; /* waits for them end the bursts */
 }
 
-/* Tenants and the evictor need the admin role, and both loads need free space. */
+/* Tenants and the evictor need the admin role, and these loads need free space. */
 static void draw_volumes(enum sim_load kind, struct sim_cluster_config *c, struct sim_fs_config *f)
 {
-	if (kind != SIM_LOAD_VOLUMES && kind != SIM_LOAD_GUARDED)
+	if (kind != SIM_LOAD_VOLUMES && kind != SIM_LOAD_GUARDED && kind != SIM_LOAD_TRACKERS)
 		return;
 	c->volumes = kind == SIM_LOAD_VOLUMES;
 	c->door = SIM_DOOR_OPEN;
@@ -401,7 +404,8 @@ static bool is_ready(void)
 static bool is_finished(void)
 {
 	return sim_load_finished() && sim_fs_finished() && sim_filler_finished() &&
-	       sim_blocks_finished() && sim_volumes_finished() && sim_guarded_finished();
+	       sim_blocks_finished() && sim_volumes_finished() && sim_guarded_finished() &&
+	       sim_trackers_finished();
 }
 
 static uint64_t oldest_ns(void)
@@ -440,6 +444,7 @@ static void heal(void)
 	sim_blocks_finish();
 	sim_volumes_finish();
 	sim_guarded_finish();
+	sim_trackers_finish();
 	sim_space_heal(sim_snaps_are_enabled());
 	owed = OWED_MAX_NS;
 	if (!sim_run_until(is_finished, owed) && /* a mount may learn only now that it was cut off */
@@ -454,6 +459,7 @@ static void heal(void)
 			      (unsigned long long)(owed / NS_PER_S),
 			      (double)oldest_ns() / NS_PER_S);
 	}
+	sim_trackers_judge(); /* before nodes restart, because a reset would hide a lost hint */
 	sim_scrub_stop();
 	sim_nemesis_heal_all();
 	if (!sim_run_until(is_at_rest, REST_MAX_NS))
@@ -558,6 +564,13 @@ static void favour_patches(struct sim_cluster_config *c)
 	sim_nemesis_favour_lags();
 }
 
+/* In a third of the seeds with mounts. The load of leases must stay cheap. */
+static bool has_subscriber(enum sim_load kind, const struct sim_fs_config *fs)
+{
+	return sim_draws(SIM_GEN_TRACKERS) && (fs->mounts || sim_cluster.cfg.volumes) &&
+	       kind != SIM_LOAD_LEASES && (sim_seed() * 0x9e3779b97f4a7c15ull >> 24) % 3 == 0;
+}
+
 static void start_loads(enum sim_load kind, const struct sim_load_config *load,
 			const struct sim_fs_config *fs)
 {
@@ -568,7 +581,10 @@ static void start_loads(enum sim_load kind, const struct sim_load_config *load,
 		sim_guarded_start();
 	if (!sim_run_until(sim_fs_ready, READY_MAX_NS))
 		sim_violation("the first directories could not be made");
-	if (fs->views || fs->close || fs->fsync || sim_cluster.cfg.volumes || kind == SIM_LOAD_GUARDED)
+	if (kind == SIM_LOAD_TRACKERS || has_subscriber(kind, fs))
+		sim_trackers_start(kind == SIM_LOAD_TRACKERS);
+	if (fs->views || fs->close || fs->fsync || sim_cluster.cfg.volumes || kind == SIM_LOAD_GUARDED ||
+	    kind == SIM_LOAD_TRACKERS)
 		sim_run(sim_now() + VIEWS_CALM_NS); /* most conflicts come while all goes fast */
 	sim_filler_start();
 	sim_blocks_start();

@@ -32,6 +32,7 @@ enum sim_load {
 	SIM_LOAD_FSYNC, /* mounts with cache=fsync, in one of the loads of mounts */
 	SIM_LOAD_VOLUMES,
 	SIM_LOAD_GUARDED,
+	SIM_LOAD_TRACKERS,
 };
 
 enum sim_membership { SIM_MEMBERS_DRAWN, SIM_MEMBERS_FIXED, SIM_MEMBERS_CHANGING, SIM_MEMBERS_RESCUED };

@@ -112,4 +112,6 @@ for attack in upgrade finish steps minority return target replace damage address
 	batch 2 --attack "$attack" --seconds 15
 done
 run --generation 1 --attack crowd --seed 1 --seconds 8
+echo "trackers"
+batch 10 --load trackers --seconds 10
 finish

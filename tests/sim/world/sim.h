@@ -236,6 +236,11 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(GUEST, "sessions of guests")                                                             \
 	X(REVOKE, "passes revoked")                                                                \
 	X(BANNED, "calls refused after confirmation")                                              \
+	X(EVENT, "events of trackers")                                                             \
+	X(EVENT_RENAMED, "renames among them")                                                     \
+	X(EVENT_EXCHANGED, "exchanges among them")                                                 \
+	X(FEED_RESET, "resets of feeds")                                                           \
+	X(TRACKER_LOADED, "trackers loaded from records")                                          \
 	X(SMALL_DISKS, "seeds with small disks")                                                   \
 	X(DISKS_ENLARGED, "seeds that needed larger disks")                                        \
 	X(FORK, "old copies while their witnesses are down")                                       \

@@ -109,6 +109,16 @@ static void on_reset(void *tracker, bool is_refused)
 	fiber_cond_broadcast(&t->work);
 }
 
+static void hint_dangling(struct fs_tracker *t, fs_ino ino)
+{
+	for (const struct doubt *d = t->dangling; d; d = d->hh.next) {
+		if (d->ino != ino)
+			continue;
+		(void)tracker__doubt(&t->hinted, d->dir, doubt_text(d));
+		fiber_cond_broadcast(&t->work);
+	}
+}
+
 static void on_hint(void *tracker, enum kv_hint_kind kind, struct slice key)
 {
 	struct fs_tracker *t = tracker;
@@ -119,10 +129,12 @@ static void on_hint(void *tracker, enum kv_hint_kind kind, struct slice key)
 	if (!fs__key_parse(key, &k))
 		return;
 	n = picture_inode(&t->picture, k.number);
-	if (kind != KV_HINT_WRITTEN)
+	if (kind != KV_HINT_WRITTEN) {
 		tracker__notice(t, kind, k.number);
-	else if (k.kind == FS_KIND_INODE)
+	} else if (k.kind == FS_KIND_INODE) {
 		tracker__doubt_inode(t, n);
+		hint_dangling(t, k.number);
+	}
 	if (!n || k.kind != FS_KIND_DENTRY || key.len <= FS_DENTRY_HEAD ||
 	    key.len > FS_DENTRY_HEAD + FS_NAME_MAX)
 		return;
@@ -209,6 +221,7 @@ int fs_tracker_wait(struct fs_tracker *t)
 
 static void doubt_all(struct fs_tracker *t)
 {
+	forget_all(&t->dangling); /* the listings find them again */
 	t->is_stale = false;
 	for (struct picture_inode *n = NULL; (n = picture_next_inode(&t->picture, n)) != NULL;) {
 		tracker__doubt_inode(t, n);
@@ -265,6 +278,15 @@ static void relist_skipped(struct fs_tracker *t)
 	buf_release(&t->skipped);
 }
 
+static void prune_dangling(struct fs_tracker *t)
+{
+	struct doubt *d, *next;
+
+	HASH_ITER(hh, t->dangling, d, next)
+		if (!picture_inode(&t->picture, d->dir))
+			tracker__forget(&t->dangling, d); /* NOLINT(*Malloc): the head moves on */
+}
+
 static void save_whole(struct fs_tracker *t)
 {
 	struct buf records = BUF_INIT;
@@ -308,6 +330,7 @@ int fs_tracker_round(struct fs_tracker *t)
 	forget_all(&t->findings);
 	picture_collect(&t->picture);
 	relist_skipped(t);
+	prune_dangling(t);
 	if (err) {
 		t->is_stale = true;
 		return err;
@@ -368,6 +391,7 @@ void fs_tracker_free(struct fs_tracker *t)
 	fs_close(t->reader);
 	kv_feed_close(t->feed);
 	forget_all(&t->hinted);
+	forget_all(&t->dangling);
 	unmark_all(&t->own);
 	unmark_all(&t->notices);
 	unmark_all(&t->unclosed);

@@ -56,6 +56,7 @@ struct fs_tracker {
 	struct doubt *hinted;	/* for the next round */
 	struct doubt *due;	/* to be read in this one */
 	struct doubt *findings; /* not told yet */
+	struct doubt *dangling; /* the store had the name, but not its inode `ino` */
 	struct buf doubted;	/* numbers of inodes */
 	struct buf skipped;	/* numbers of directories that this round has met outside the trees */
 	bool is_stale;		/* everything is in doubt */

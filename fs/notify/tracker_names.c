@@ -40,6 +40,7 @@ static void keep_findings(struct fs_tracker *t, struct batch *b, const struct fs
 		struct doubt *d = b->names[i], *old = tracker__find(t->findings, d->dir, doubt_text(d));
 		const struct picture_name *n = picture_name(&t->picture, d->dir, doubt_text(d));
 		const struct txn_value *v = fs__op_value(op, i);
+		struct doubt *dangling = tracker__find(t->dangling, d->dir, doubt_text(d));
 		struct fs_dentry entry = {0};
 		bool is_valid = v->status == ERR_NOT_FOUND ||
 				(v->status == 0 && fs__dentry_decode(v->value, &entry) == 0);
@@ -49,6 +50,8 @@ static void keep_findings(struct fs_tracker *t, struct batch *b, const struct fs
 		d->is_sought = old && old->is_sought;
 		if (old)
 			tracker__forget(&t->findings, old);
+		if (dangling)
+			tracker__forget(&t->dangling, dangling);
 		if (!is_valid || d->ino == d->was || d->ino == t->picture.root->ino) {
 			mem_free(d);
 			continue;
@@ -106,11 +109,15 @@ static void judge_former(const struct fs_tracker *t, struct doubt *d, const stru
 	d->has_left = !d->is_gone && n && (n->type == FS_T_DIR || rec->nlink >= n->facts.nlink);
 }
 
-/* A name whose inode is gone counts as absent. Its hint is on the way. */
+/* A name without an inode counts as absent. The inode is gone, or its group has yet to apply the
+ * transaction that makes it. Then only the inode gets a hint, which may have come during the read. */
 static int judge_present(struct fs_tracker *t, struct doubt *d, const struct fs_inode *rec,
 			 uint64_t version)
 {
 	if (rec->nlink == 0) {
+		tracker__doubt(&t->dangling, d->dir, doubt_text(d))->ino = d->ino;
+		if (picture_inode(&t->picture, d->ino)->is_doubted)
+			(void)tracker__doubt(&t->hinted, d->dir, doubt_text(d));
 		d->ino = 0;
 		return 0;
 	}

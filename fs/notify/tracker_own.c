@@ -91,7 +91,7 @@ static void record_names(struct fs_tracker *t, const struct txn_mini *m, enum tx
 	buf_release(&records);
 }
 
-/* The new rights, links and mtime are not known here. The next read takes them, if the ctime is this one. */
+/* The new rights, links and mtime are unknown here. The next read takes them, if it has this ctime. */
 static void note_inode(struct fs_tracker *t, struct picture_inode *inode, const struct txn_mut *u,
 		       int64_t stamp)
 {

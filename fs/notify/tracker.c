@@ -252,6 +252,12 @@ static void end_moves(struct fs_tracker *t)
 	t->moved_ns = 0;
 }
 
+void tracker__skip(struct fs_tracker *t, fs_ino dir)
+{
+	buf_add(&t->skipped, &dir, sizeof(dir));
+	buf_must(&t->skipped);
+}
+
 bool tracker__reaches(struct fs_tracker *t, fs_ino dir)
 {
 	const struct picture_inode *d = picture_inode(&t->picture, dir);
@@ -259,8 +265,7 @@ bool tracker__reaches(struct fs_tracker *t, fs_ino dir)
 	if (picture_is_below(d, t->picture.root))
 		return true;
 	if (d)
-		buf_add(&t->skipped, &dir, sizeof(dir));
-	buf_must(&t->skipped);
+		tracker__skip(t, dir);
 	return false;
 }
 

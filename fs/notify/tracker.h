@@ -58,7 +58,7 @@ struct fs_tracker {
 	struct doubt *findings; /* not told yet */
 	struct doubt *dangling; /* the store had the name, but not its inode `ino` */
 	struct buf doubted;	/* numbers of inodes */
-	struct buf skipped;	/* numbers of directories that this round has met outside the trees */
+	struct buf skipped;	/* numbers of directories that seem to leave the trees */
 	bool is_stale;		/* everything is in doubt */
 	bool has_deferred;	/* the last round has left something to the next one */
 	bool is_listing, compares;
@@ -85,8 +85,8 @@ struct doubt *tracker__find(struct doubt *table, fs_ino dir, struct slice name);
 struct doubt *tracker__doubt(struct doubt **table, fs_ino dir, struct slice name); /* finds or adds */
 void tracker__forget(struct doubt **table, struct doubt *d);
 void tracker__doubt_inode(struct fs_tracker *t, struct picture_inode *n);
-/* Is @dir in the trees? If not, the caller may drop its work there: see `skipped`. */
-bool tracker__reaches(struct fs_tracker *t, fs_ino dir);
+void tracker__skip(struct fs_tracker *t, fs_ino dir); /* if it stays, the next round lists it */
+bool tracker__reaches(struct fs_tracker *t, fs_ino dir); /* is it in the trees? If not, it is skipped */
 void tracker__moved_in(struct fs_tracker *t, struct picture_inode *dir, int64_t at_ns);
 struct mark *tracker__marked(struct mark *table, uint64_t id); /* or NULL */
 struct mark *tracker__mark(struct mark **table, uint64_t id);  /* finds or adds; it becomes the last */

@@ -67,6 +67,23 @@ void fs__tracker_before(struct fs_tracker *t, const struct txn_mini *m)
 	mark_all(t, m, true);
 }
 
+/* Has the picture @ino as a directory under a name that @m leaves alone? Another mount has moved it
+ * from there, and only an event may take that name away. */
+static bool is_elsewhere(const struct fs_tracker *t, const struct txn_mini *m, fs_ino ino)
+{
+	const struct picture_inode *inode = picture_inode(&t->picture, ino);
+	const struct picture_name *n = inode ? LIST_FIRST(&inode->names) : NULL;
+	struct slice name;
+	fs_ino dir;
+
+	if (!n || inode->type != FS_T_DIR)
+		return false;
+	for (const struct txn_mut *u = m->muts; u < m->muts + m->mut_count; u++)
+		if (parse(u, &dir, &name) && dir == n->dir->ino && slice_eq(name, picture_text(n)))
+			return false;
+	return true;
+}
+
 /* New names come first, so that a moved inode always has one. */
 static void record_names(struct fs_tracker *t, const struct txn_mini *m, enum txn_mut_kind kind)
 {
@@ -84,7 +101,8 @@ static void record_names(struct fs_tracker *t, const struct txn_mini *m, enum tx
 		for (const struct txn_mut *v = u + 1; v < m->muts + m->mut_count; v++)
 			is_put_again |= v->kind == TXN_PUT && slice_eq(v->key, u->key);
 		if (!is_put_again && (kind == TXN_DELETE || fs__dentry_decode(u->value, &entry) == 0))
-			picture_put_name(&records, dir, name, entry.ino, entry.type);
+			picture_put_name(&records, dir, name,
+					 is_elsewhere(t, m, entry.ino) ? 0 : entry.ino, entry.type);
 	}
 	buf_must(&records);
 	tracker__record(t, buf_slice(&records));

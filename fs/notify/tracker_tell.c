@@ -106,6 +106,8 @@ static int vacate(struct fs_tracker *t, const struct doubt *f, bool *told)
 	while (!err && *told && (n = top = name_of(t, f)) != NULL) {
 		while (!RB_EMPTY(&n->inode->entries))
 			n = RB_ROOT(&n->inode->entries);
+		if (n != top) /* a program here may move its directory elsewhere meanwhile */
+			tracker__skip(t, n->dir->ino);
 		*told = !is_own(t, f);
 		if (*told)
 			err = tell_deleted(t, n, n != top && !f->is_gone, told);

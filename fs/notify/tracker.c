@@ -159,10 +159,22 @@ void tracker__record(struct fs_tracker *t, struct slice records)
 	t->saved_bytes += records.len;
 }
 
+static bool is_as_pictured(const struct fs_tracker *t, const struct fs_event_name *at)
+{
+	return !at->dir || fs_tracker_find(t, at->dir, at->name) == at->ino;
+}
+
+/* An own move between a tree and the way to a tree empties the directory, and marks no entry. */
 bool fs_tracker_event_holds(const struct fs_tracker *t)
 {
-	return t->telling.is_taken || (!tracker__marked(t->own, t->telling.ids[0]) &&
-				       !tracker__marked(t->own, t->telling.ids[1]));
+	const struct fs_event *e = t->telling.event;
+
+	if (t->telling.is_taken)
+		return true;
+	if (e && (!is_as_pictured(t, &e->at) || !is_as_pictured(t, &e->from)))
+		return false;
+	return !tracker__marked(t->own, t->telling.ids[0]) &&
+	       !tracker__marked(t->own, t->telling.ids[1]);
 }
 
 bool fs_tracker_event_take(struct fs_tracker *t)
@@ -188,9 +200,11 @@ int tracker__tell(struct fs_tracker *t, struct fs_event *e, bool *told)
 				    ? e->ino
 				    : tracker__name_id(t, e->from.dir, slice_str(e->from.name));
 	t->telling.is_taken = false;
+	t->telling.event = e;
 	if (fs_tracker_event_holds(t))
 		err = t->cfg.tell(t->cfg.ctx, e);
 	*told = !err && fs_tracker_event_take(t);
+	t->telling.event = NULL;
 	t->has_deferred |= !*told;
 	buf_reset(&t->telling.records);
 	return err;

@@ -71,6 +71,7 @@ struct fs_tracker {
 	struct mark *unclosed; /* written files */
 
 	struct { /* the event that is being told */
+		const struct fs_event *event; /* NULL outside `tell` */
 		struct buf records;
 		uint64_t ids[2]; /* in `own` */
 		bool is_taken;

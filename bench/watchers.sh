@@ -1,14 +1,19 @@
 # shellcheck shell=bash
 # Sourced by run.sh: the section `watchers` (README.md, "File watchers"). It uses the stores and loops of calls.sh.
-# shellcheck disable=SC2154 # calls_with sets mnt, new and peer
+# shellcheck disable=SC2154,SC2034 # calls_with sets mnt, new and peer; failover_down reads failover_frozen
 WATCHERS_PARTS=${WATCHERS_PARTS:-delay failover idle writer}
 WATCHERS_ENTRIES=${WATCHERS_ENTRIES:-1000 100000}
 WATCHERS_MOUNTS=${WATCHERS_MOUNTS:-50}
 watchers_pids=()
 
-watchers_down() {
-	[ ${#watchers_pids[@]} -eq 0 ] || { kill "${watchers_pids[@]}" && wait "${watchers_pids[@]}"; }
+watchers_end_listeners() {
+	[ ${#watchers_pids[@]} -gt 0 ] || return 0
+	kill "${watchers_pids[@]}"
+	wait "${watchers_pids[@]}"
 	watchers_pids=()
+}
+watchers_down() {
+	watchers_end_listeners
 	failover_down
 	calls_down
 }
@@ -105,9 +110,7 @@ watchers_await() { # watchers_await FILES: until all subscribers have reported t
 			sleep 0.2
 		done
 	done
-	kill "${watchers_pids[@]}"
-	wait "${watchers_pids[@]}"
-	watchers_pids=()
+	watchers_end_listeners
 }
 watchers_write() { # watchers_write OPTION FILES
 	local dir=tree/$round.${1/=/_} begin

@@ -150,7 +150,8 @@ static bool still_holds(const struct mount_notify *n, const struct replay_name *
 static bool is_overtaken(const struct mount *mt, const struct replay_name *at)
 {
 	const struct mount_dentry *wanted = mount__dentry_find(mt, at->node);
-	const struct mount_dentry *here = mount__dentry_named(mt, (struct mount_name){at->dir, at->name});
+	struct mount_name name = {at->dir, at->name};
+	const struct mount_dentry *here = mount__dentry_named(mt, name);
 
 	return wanted != here &&
 	       ((wanted && wanted->named > at->namings) || (here && here->named > at->namings));

@@ -20,8 +20,8 @@ churn() {
 	WRITER=$!
 	more_events
 }
-begin() { # begin [OPTIONS]
-	new_tree "$@"
+begin() {
+	new_tree rw
 	mkdir_anywhere "$W"/d{1..4}
 	listen events "$S"
 	churn

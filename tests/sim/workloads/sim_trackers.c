@@ -215,7 +215,7 @@ static int tell(void *ctx, const struct fs_event *e)
 	if (!err && p->life_ns && !finishing && sim_chance(5000))
 		err = ERR_IO;
 	if (!err && e->ino && e->kind != FS_EVENT_CLOSED)
-		err = fs_tracker_stat(p->told.tracker, &seen, 1);
+		err = fs_tracker_stat(p->told.tracker, UINT64_MAX, &seen, 1);
 	if (err || !fs_tracker_event_holds(p->told.tracker))
 		return err;
 	sim_trace("event %u: %" PRIx64 "/%s was %" PRIx64 ", is %" PRIx64 "; from %" PRIx64 "/%s",

@@ -94,7 +94,7 @@ test_a_key_file_needs_nothing_else() {
 	umount "$MNT2"
 	for command in status nodes groups; do px $command; done
 	exits 8 'role user' px fsck
-	exits 8 'role user' px watch -r -t 10 .
+	exits 1 'role user' px watch -r -t 10 .
 	chmod 644 "$T/app.key"
 	exits 1 'chmod 600' px get mine
 	chown 7 "$T/box.key"

@@ -115,7 +115,13 @@ enum fs_flush_event {
 };
 typedef void fs_flush_fn(void *ctx, fs_ino ino, enum fs_flush_event event, int err);
 
+struct fs_confinement { /* the only volume that the credential may read; zeros: there is none */
+	fs_ino root;
+	const char *path; /* borrowed; "/a/b", as the credential names it */
+};
+
 struct fs_options {
+	struct fs_confinement volume;
 	fs_session_fn *session_ended; /* in a fiber, once what is lost is known; may be NULL */
 	void (*rescued)(void *ctx);   /* cached contents are void; must not block; may be NULL */
 	fs_flush_fn *flushing;	      /* must not block; may be NULL */

@@ -187,6 +187,7 @@ int fs_open(const struct fs_backend *b, const struct fs_options *o, struct fs **
 struct fs *fs_open_snapshot(const struct fs *live, const struct fs_backend *b)
 {
 	struct fs *fs = fs__new(b, &(struct fs_options){.read_ahead_bytes = live->o.read_ahead_bytes,
+							.volume = live->o.volume,
 							.observer = true,
 							.frozen = true});
 

@@ -214,7 +214,7 @@ static bool is_settled(struct fs *fs, uint32_t id, uint64_t deadline_ns)
 	struct kv_volumes *all;
 	bool settled;
 
-	if (is_full(g) || hold__backlog(fs) + fs->reap.running > 0)
+	if (is_full(g) || hold__backlog(fs) + fs->reap.running > 0 || fs->o.volume.root)
 		return false;
 	all = mem_must_alloc(sizeof(*all));
 	settled = kv_volumes_sum_once(fs->b.client, deadline_ns, all) == 0 &&

@@ -53,6 +53,7 @@ enum kv_level_source {
 	X(REVERTS, 7, EPOCH, "promotion of a full standby", true)                                  \
 	X(LOST_BLOCKS, 7, MARK, "giving up unreadable blocks", true)                               \
 	X(EARLY_RECORDS, 7, MARK, "faster large writes to slow disks", false)                      \
+	X(TENANTS, 7, MARK, "confined mounts", true)                                               \
 	X(NEAR_STRIPES, 8, MARK, "version 3 of the file system", false)
 
 #define X(name, level, source, text, advertised) KV_FEATURE_##name,

@@ -19,6 +19,7 @@ struct kv_feed_listener { /* neither function may block */
 	/* Hints were lost. @is_refused: a node has no feed, so this repeats every few seconds. */
 	void (*reset)(void *ctx, bool is_refused);
 	void *ctx;
+	uint32_t volume; /* the only one whose keys it may hear of; or 0 */
 };
 
 struct kv_feed *kv_feed_open(struct kv_client *c, const struct kv_feed_listener *l); /* copies @l */

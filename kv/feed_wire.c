@@ -87,6 +87,7 @@ void kv_feed_request_encode(struct buf *out, const struct kv_feed_request *q)
 		enc_bytes(out, q->notices);
 	} else {
 		kv_feed_cursor_encode(out, &q->cursor);
+		enc_u64(out, q->volume);
 		enc_bool(out, q->waits);
 		enc_bool(out, has_filter);
 		if (has_filter)
@@ -125,6 +126,7 @@ int kv_feed_request_decode(struct slice in, struct kv_feed_request *out)
 		q.notices = dec_bytes(&d, in.len);
 	} else {
 		q.cursor = kv_feed_cursor_decode(&d);
+		q.volume = dec_u32(&d);
 		q.waits = dec_bool(&d);
 		if (dec_bool(&d))
 			dec_exactly(&d, q.filter.bits, sizeof(q.filter.bits));

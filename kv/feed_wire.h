@@ -49,6 +49,7 @@ struct kv_feed_request {
 	struct kv_feed_filter filter;
 	bool waits;	      /* the poll does, until it has a hint */
 	uint32_t leader;      /* of KV_FEED_FOLLOW */
+	uint32_t volume;      /* the poll wants only its hints; 0: all */
 	struct slice notices; /* {kind | key}* */
 };
 

@@ -38,7 +38,8 @@ struct kv_deleted { /* between the controller and its fiber that weighs deleted 
 
 int kv_volumes_read(struct kv_client *c, struct kv_volumes *out);	    /* without their use */
 int kv_volume_get(struct kv_client *c, uint32_t id, struct kv_volume *out); /* likewise */
-/* ERR_CONDITION: the record no longer has v->version. */
+/* ERR_CONDITION: the record no longer has v->version. ERR_EXISTS: a credential names the id for
+ * another root. */
 int kv_volume_put(struct kv_client *c, const struct kv_volume *v);
 /* Records a volume under a free id, and adds that id to the number *@root. Needs a session.
  * ERR_LEVEL; ERR_LIMIT: no id is free. */

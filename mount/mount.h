@@ -45,6 +45,11 @@ struct mount_options {
 	uint32_t notify_count, notify_max;
 	char *snapshot;	       /* owned; the name of the one to mount, or NULL */
 	char *subdir;	       /* owned; the path of the directory to show as the root, or NULL */
+	struct {	       /* of a confined credential: the one that has `subdir`; else zeros */
+		uint64_t root;
+		char *path;	   /* owned */
+		size_t subdir_len; /* so many bytes of `subdir` name it */
+	} volume;
 	char *control_dir;     /* owned; or NULL */
 	char *key_file;	       /* owned; or NULL */
 	char *metrics;	       /* owned; where to serve them, or NULL */
@@ -77,7 +82,8 @@ struct mount_config {
 	struct kv_trust *trust;	     /* NULL: plaintext, with whoever is there */
 	struct exporter *exporter;   /* of a node in this process; may be NULL */
 	struct anchor_link *anchor;  /* NULL: the mount ends with this process */
-	void (*admitted)(void *ctx); /* may be NULL. It has a session; the options may still change */
+	/* May be NULL. The mount has a session, and the options may still change. An error ends it. */
+	int (*admitted)(void *ctx, struct msg *m);
 	bool replaces_dead;	     /* a dead mount stays on the mount point until the store answers */
 	uint64_t connect_timeout_ns; /* until the first quorum read; 0 = as long as it takes */
 	void (*shrinking)(void); /* may be NULL. The ending mount has stored more of its queue */

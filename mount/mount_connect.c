@@ -160,8 +160,10 @@ int mount__connect(struct mount *mt, bool session)
 		return msg_set(mt->msg, err, KV_ADVICE_CREATE, mt->cfg->endpoints, mt->cfg->endpoints);
 	if (err)
 		return msg_wrap(mt->msg, err, "the store at %s", mt->cfg->endpoints);
-	if (mt->cfg->admitted)
-		mt->cfg->admitted(mt->ready_ctx);
+	err = mt->cfg->admitted ? mt->cfg->admitted(mt->ready_ctx, mt->msg) : 0;
+	if (err)
+		return err;
+	o.volume = (struct fs_confinement){mt->cfg->options->volume.root, mt->cfg->options->volume.path};
 	o.fence = mt->cfg->options->file_fence ? NULL : &mt->fence->table;
 	o.observer = mt->cfg->options->observer || mt->cfg->options->snapshot;
 	o.cache_fsync = mount_options_claims(mt->cfg->options) && !o.observer;

@@ -46,6 +46,8 @@ void mount_options_release(struct mount_options *o)
 	mem_free(o->control_dir);
 	mem_free(o->snapshot);
 	mem_free(o->subdir);
+	mem_free(o->volume.path);
+	o->volume.path = NULL;
 	while (o->notify_count > 0)
 		mem_free(o->notify[--o->notify_count]);
 	mem_free(o->notify);

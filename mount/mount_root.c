@@ -40,10 +40,15 @@ static void limit_fires(struct env_timer *t)
 /* A symlink is not followed: whoever has planted it would choose what is mounted. */
 static int find_top(struct mount *mt, struct fs *fs)
 {
-	const char *path = mt->cfg->options->subdir ? mt->cfg->options->subdir : "", *at = path;
+	const struct mount_options *o = mt->cfg->options;
+	const char *path = o->subdir ? o->subdir : "", *at = path + o->volume.subdir_len;
 	struct fs_attr *a = &mt->root.last;
-	int err = fs_getattr(fs, FS_ROOT_INO, a);
+	int err = fs_getattr(fs, o->volume.root ? o->volume.root : FS_ROOT_INO, a);
 
+	if (o->volume.root && (err == ERR_STALE || (!err && a->nlink == 0)))
+		return msg_set(mt->msg, ERR_NOT_FOUND, MOUNT_NO_SUBDIR "%s: %s", o->volume.path,
+			       o->snapshot ? "the snapshot is older than your key's volume"
+					   : "the volume is deleted: ask an admin for a new grant");
 	if (err)
 		return msg_set(mt->msg, err, "cannot read the root directory: %s", err_text(err));
 	for (size_t n; (n = strcspn(at += strspn(at, "/"), "/")) > 0; at += n) {

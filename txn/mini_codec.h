@@ -14,16 +14,19 @@
 #define PART_WRITES    1u /* has mutations */
 #define PART_ADDS_DATA 2u /* has mutations that may make data grow */
 #define PART_FREES     4u /* has mutations that delete or shorten */
-#define PART_AT_PIN    8u /* in no part: stands in their place in a read at a pin (tsm_read_at) */
-#define PART_PAGE      16u /* likewise: tsm_read_page */
-#define PART_HOLDINGS  32u /* tsm_read_holdings */
 #define PART_VERDICTS  48u /* beside PART_ADDS_DATA: TSM_AT_QUOTA, TSM_NO_SPACE */
 #define PART_CLAIMED   64u /* claimant and stamp floor follow the counts */
-#define PART_CLAIMS    128u /* in no part: tsm_read_claims */
-#define PART_USAGE     1024u /* in no part: tsm_read_usage */
-#define PART_QUERY     2048u /* in no part: tsm_read_query */
-#define PART_STORED    4096u /* in no part: tsm_read_stored */
-#define PART_LOCKED    8192u /* in no part: tsm_read_locked_names */
+
+enum part_other { /* in no part: in the place of its flags, these begin other reads */
+	PART_AT_PIN = 8,    /* tsm_read_at */
+	PART_PAGE = 16,	    /* tsm_read_page */
+	PART_HOLDINGS = 32, /* tsm_read_holdings */
+	PART_CLAIMS = 128,  /* tsm_read_claims */
+	PART_USAGE = 1024,  /* tsm_read_usage */
+	PART_QUERY = 2048,  /* tsm_read_query */
+	PART_STORED = 4096, /* tsm_read_stored */
+	PART_LOCKED = 8192, /* tsm_read_locked_names */
+};
 
 /* A decoded part. The arrays are kept from one decoding to the next; slices point into the body. */
 struct part {

@@ -51,10 +51,20 @@ int fs_getattr_short(struct fs *fs, fs_ino ino, struct fs_attr *a)
 	return ERR_STALE;
 }
 
+static void prepend(struct buf *path, struct slice name)
+{
+	struct buf longer = BUF_INIT;
+
+	buf_add_u8(&longer, '/');
+	buf_add_slice(&longer, name);
+	buf_add_slice(&longer, buf_slice(path));
+	buf_must(&longer);
+	buf_move(path, &longer);
+}
+
 /* Puts "/name" of *@dir before @path, and goes up. ERR_ABORTED: it has just been renamed. */
 static int step_up(struct fs_op *op, fs_ino *dir, struct buf *path)
 {
-	struct buf longer = BUF_INIT;
 	struct fs_inode rec;
 	struct slice name;
 	int err = fs__inode_get(op->fs, *dir, &rec);
@@ -64,11 +74,7 @@ static int step_up(struct fs_op *op, fs_ino *dir, struct buf *path)
 				: ERR_STALE;
 	if (err)
 		return err != ERR_NOT_FOUND ? err : op->conflicts < 8 ? ERR_ABORTED : ERR_STALE;
-	buf_add_u8(&longer, '/');
-	buf_add_slice(&longer, name);
-	buf_add_slice(&longer, buf_slice(path));
-	buf_must(&longer);
-	buf_move(path, &longer);
+	prepend(path, name);
 	*dir = rec.parent;
 	return path->len < PATH_BYTES_MAX ? 0 : ERR_STALE;
 }
@@ -84,13 +90,16 @@ bool fs_dir_seems_renamed(const struct fs *fs, fs_ino dir, struct slice name)
 
 int fs_dir_path(struct fs *fs, fs_ino dir, struct buf *out)
 {
+	fs_ino top = fs->o.volume.root ? fs->o.volume.root : FS_ROOT_INO;
 	struct fs_op op;
 	int err = 0;
 
 	buf_reset(out);
 	fs__op_begin(&op, fs);
-	while (dir != FS_ROOT_INO && (!err || fs__op_again(&op, &err)))
+	while (dir != top && (!err || fs__op_again(&op, &err)))
 		err = step_up(&op, &dir, out);
 	fs__op_end(&op);
+	if (!err && fs->o.volume.root)
+		prepend(out, slice_str(fs->o.volume.path + 1));
 	return err;
 }

@@ -368,6 +368,7 @@ int fs_tracker_new(struct fs *fs, const struct fs_tracker_config *cfg, struct fs
 	struct fs_tracker *t = mem_must_alloc(sizeof(*t));
 	struct fs_backend b = {.range = fs->b.range, .group_of = fs->b.group_of, .ctx = fs->b.ctx,
 			       .env = fs->b.env, .fibers = fs->b.fibers};
+	struct kv_feed_listener listener = {on_hint, on_reset, t, volume_of(fs->o.volume.root)};
 
 	CHECK(fs->b.client && !(cfg->skips_own && fs->notify.tracker));
 	if (picture_init(&t->picture, cfg->root, cfg->paths, cfg->path_count) != 0) {
@@ -379,7 +380,7 @@ int fs_tracker_new(struct fs *fs, const struct fs_tracker_config *cfg, struct fs
 	t->cfg = *cfg;
 	t->fs = fs;
 	t->is_stale = t->is_listing = true;
-	t->feed = kv_feed_open(fs->b.client, &(struct kv_feed_listener){on_hint, on_reset, t});
+	t->feed = kv_feed_open(fs->b.client, &listener);
 	b.executor = kv_feed_executor(t->feed);
 	t->reader = fs_open_snapshot(fs, &b);
 	t->reader->o.frozen = false;

@@ -3,6 +3,11 @@
 #include "base/mem.h"
 
 #define WIRE_ROLE_MIRROR (KV_ROLE_NODE + 1u)
+#define TENANT_MARK	 '\1' /* no grant gives a user a prefix with it */
+#define NOBODY		 65534u
+
+_Static_assert(KV_TENANCY_SIZE < KV_PREFIX_SIZE && 2 * KV_TENANCY_VOLUMES <= KV_MEMBERS_OF_MAX,
+	       "a tenancy fits into an export");
 
 const char *kv_role_name(enum kv_role role)
 {
@@ -127,17 +132,56 @@ void kv_public_decode(struct dec *d, struct net_public *out)
 		dec_fail(d);
 }
 
-void kv_pass_encode(struct buf *out, const struct kv_pass *p)
+/* Released programs take a tenant for a user who may read one missing directory (README.md). */
+static struct kv_export export_of(const struct kv_tenancy *t)
+{
+	struct kv_export e = {NOBODY, NOBODY, .read_only = true, .prefix = {TENANT_MARK}};
+
+	for (uint32_t i = 0; i < t->count; i++) {
+		e.groups[e.group_count++] = (uint32_t)(t->roots[i] >> 32);
+		e.groups[e.group_count++] = (uint32_t)t->roots[i];
+	}
+	memcpy(e.prefix + 1, t->paths, sizeof(t->paths));
+	return e;
+}
+
+/* A form that this version does not know leaves the pass a user's. */
+static void find_tenancy(struct kv_pass *p)
 {
 	const struct kv_export *e = &p->export;
+	const char *at = e->prefix;
+	struct kv_tenancy t = {0};
+
+	if (*at != TENANT_MARK || e->uid != NOBODY || e->gid != NOBODY || !e->read_only ||
+	    e->group_count % 2)
+		return;
+	for (uint32_t i = 0; *at && i < e->group_count; i += 2) {
+		struct slice path = slice_of(at + 1, strcspn(at + 1, "\n"));
+
+		if (kv_tenancy_add(&t, (uint64_t)e->groups[i] << 32 | e->groups[i + 1], path) != 0)
+			return;
+		at += 1 + path.len;
+	}
+	if (*at || 2 * t.count != e->group_count)
+		return;
+	p->role = KV_ROLE_READER;
+	p->export = (struct kv_export){0};
+	p->tenancy = t;
+}
+
+void kv_pass_encode(struct buf *out, const struct kv_pass *p)
+{
+	const struct kv_export export = p->tenancy.count ? export_of(&p->tenancy) : p->export;
+	const struct kv_export *e = &export;
+	enum kv_role role = p->tenancy.count ? KV_ROLE_USER : p->role;
 
 	enc_u64(out, p->number);
 	enc_u64(out, p->state);
-	enc_u64(out, p->mirror ? WIRE_ROLE_MIRROR : p->role);
+	enc_u64(out, p->mirror ? WIRE_ROLE_MIRROR : role);
 	kv_public_encode(out, &p->key);
 	kv_public_encode(out, &p->token);
 	enc_str(out, p->name);
-	if (p->role != KV_ROLE_USER)
+	if (role != KV_ROLE_USER)
 		return;
 	enc_u64(out, e->uid);
 	enc_u64(out, e->gid);
@@ -172,6 +216,7 @@ void kv_pass_decode(struct dec *d, struct kv_pass *out)
 	e->root_squash = dec_bool(d);
 	e->read_only = dec_bool(d);
 	dec_text(d, e->prefix, sizeof(e->prefix));
+	find_tenancy(out);
 }
 
 /* The dates of a token travel as a row of `adopted` (README.md). A request has none. */
@@ -223,7 +268,8 @@ static void decode_rows(struct dec *d, struct kv_access *a)
 		uint32_t number = (uint32_t)dec_u64_max(d, KV_PASS_NUMBER_MAX);
 		struct kv_pass *p = kv_access_pass(a, number);
 
-		if (value == 0 && a->door == KV_DOOR_CLOSED && p && p->role == KV_ROLE_READER) {
+		if (value == 0 && a->door == KV_DOOR_CLOSED && p && p->role == KV_ROLE_READER &&
+		    !p->tenancy.count) {
 			p->mirror = true;
 		} else if (is_open_offer(a, p)) {
 			p->offered_s = (uint32_t)(value >> 32);

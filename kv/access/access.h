@@ -3,6 +3,7 @@
 #define PAXFS_KV_ACCESS_H
 
 #include "base/codec.h"
+#include "kv/access/tenancy.h"
 #include "net/key.h"
 
 #define KV_MEMBERS_OF_MAX   32u	 /* further groups of a user's key */
@@ -46,6 +47,7 @@ struct kv_pass { /* one line of `paxfs access ls` */
 	struct net_public token; /* net_secret_public() of its token; or none */
 	char name[KV_ACCESS_NAME_SIZE];
 	struct kv_export export;
+	struct kv_tenancy tenancy; /* with KV_ROLE_READER */
 	/* Of an offered pass, from level 5 on: seconds since 1970. 0: not known, and never. */
 	uint32_t offered_s, expires_s;
 };
@@ -71,6 +73,7 @@ struct kv_identity { /* of a connection */
 	enum kv_role role;
 	uint32_t pass; /* its number; 0: nodes, local users, and everybody in an open store */
 	bool mirror;   /* as in its pass */
+	bool tenant;   /* its pass names volumes */
 };
 
 const char *kv_role_name(enum kv_role role);

@@ -84,7 +84,9 @@ static struct kv_identity judge_key(const struct kv_stance *s, const struct net_
 	if (net_who_is_signed_by(who, &s->cluster) ||
 	    (s->listed->door != KV_DOOR_CLOSED && net_public_same(&who->key, &s->creator)))
 		return (struct kv_identity){.role = KV_ROLE_NODE};
-	return p ? (struct kv_identity){p->role, p->number, p->mirror} : (struct kv_identity){0};
+	if (!p)
+		return (struct kv_identity){0};
+	return (struct kv_identity){p->role, p->number, p->mirror, p->tenancy.count > 0};
 }
 
 struct kv_identity kv_door_judge(const struct kv_stance *s, const struct net_who *who,

@@ -193,6 +193,7 @@ int kv_volume_add(struct kv_client *c, struct volume_size quota, uint64_t *root)
 {
 	struct kv_volumes *all = mem_must_alloc(sizeof(*all));
 	struct kv_volume v = {.quota = quota, .creator = c->id};
+	uint8_t granted[VOLUME_IDS / 8] = {0}; /* ids that the leader has refused */
 	uint32_t index = 0;
 	int err;
 
@@ -200,6 +201,8 @@ int kv_volume_add(struct kv_client *c, struct volume_size quota, uint64_t *root)
 		err = kv_volumes_read(c, all);
 		if (!err)
 			err = kv_volumes_sum(c, all);
+		for (uint32_t i = 0; i < VOLUME_IDS; i++)
+			all->of[i].used.bytes += granted[i / 8] >> i % 8 & 1;
 		if (!err)
 			err = find_free(c, all, &index);
 		if (err)
@@ -207,7 +210,8 @@ int kv_volume_add(struct kv_client *c, struct volume_size quota, uint64_t *root)
 		v.root = *root | (uint64_t)(VOLUME_FIRST + index) << VOLUME_SHIFT;
 		v.version = all->of[index].version;
 		err = kv_volume_put(c, &v);
-	} while (err == ERR_CONDITION);
+		granted[index / 8] |= (uint8_t)((err == ERR_EXISTS) << index % 8);
+	} while (err == ERR_CONDITION || err == ERR_EXISTS);
 	if (!err)
 		*root = v.root;
 	mem_free(all);

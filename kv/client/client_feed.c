@@ -98,7 +98,8 @@ static int take_answer(struct poller *p, struct slice body, bool *matches)
 static int poll_once(struct poller *p, bool *matches)
 {
 	struct kv_feed_request q = {KV_FEED_POLL, p->feed->id, p->cursor, p->filter,
-				    .waits = p->syncs == p->syncs_done};
+				    .waits = p->syncs == p->syncs_done,
+				    .volume = p->feed->listener.volume};
 	struct buf request = BUF_INIT, reply = BUF_INIT;
 	uint64_t places = p->places;
 	struct slice body;
@@ -385,7 +386,7 @@ static int sync_group(void *ctx, uint32_t index)
 	struct slice body;
 	int err;
 
-	tsm_read_locked_names(&request);
+	tsm_read_locked_names(&request, p->feed->listener.volume);
 	buf_must(&request);
 	do
 		err = ask(c, p->group, buf_slice(&request), &reply, &body);

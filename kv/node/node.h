@@ -52,7 +52,8 @@ enum kv_node_failure { /* of a start, for advice that only the caller can give *
 };
 
 struct kv_digest_hook { /* observe/recording/board.h; the mount gets the result */
-	int (*take)(struct kv_digest_hook *h, uint64_t conn, uint32_t pass, struct slice digest);
+	int (*take)(struct kv_digest_hook *h, uint64_t conn, uint32_t pass, const char *volumes,
+		    struct slice digest);
 };
 
 struct kv_node_config {

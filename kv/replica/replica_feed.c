@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "base/volume_id.h"
 #include "kv/feed_wire.h"
 #include "kv/replica/replica_internal.h"
 
@@ -155,6 +156,8 @@ static bool fill(struct kv_replica *r, const struct parked *p, uint64_t now_ns, 
 		bool matches = kv_feed_filter_has(&p->q.filter, key);
 		bool is_recent = h->kind > KV_HINT_OPEN && now_ns - h->at_ns < RECENT_NS;
 
+		if (p->q.volume && volume_of_key(key) != p->q.volume)
+			continue;
 		/* The kernel has told the watchers of a mount about its own close. */
 		if (!is_unseen(h, c, s.ballot) || !(matches || is_recent) ||
 		    (h->kind == KV_HINT_CLOSED && h->conn == p->caller.conn))

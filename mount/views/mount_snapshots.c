@@ -224,7 +224,8 @@ static int check_ancestors(struct mount_snapshot *s, struct fs_attr then)
 	bool moved = false;
 	int err = 0;
 
-	while (!err && then.parent != FS_ROOT_INO && !s->secluded) {
+	while (!err && then.parent != FS_ROOT_INO && !s->secluded &&
+	       then.ino != s->view.mount->cfg->options->volume.root) {
 		err = moved ? 0 : fs_getattr(s->view.mount->fs, then.ino, &now);
 		if (err)
 			break;

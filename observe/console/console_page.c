@@ -62,7 +62,7 @@ void console__answer_json(struct http_call *call, json_t *json)
 /* ---- views ---- */
 
 /* Only the fields below reach a browser, so a topic's new field cannot leak a name. */
-static const char *const name_fields[] = {"mount", "holder_mount", "path", NULL};
+static const char *const name_fields[] = {"mount", "holder_mount", "path", "confined_to", NULL};
 static const char *const slow_fields[] = {"id", "call", "text", "seconds", "age_seconds", "running",
 					  NULL};
 static const char *const mount_fields[] = {

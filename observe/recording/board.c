@@ -3,11 +3,14 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/metric.h"
+#include "base/utf8.h"
+#include "kv/access/tenancy.h"
 #include "observe/recording/slow.h"
 
 struct board_mount {
 	uint64_t instance, conn, heard_ns;
 	uint32_t pass;
+	char volumes[KV_TENANCY_SIZE]; /* to which its credential is confined */
 	bool has_records, has_lost;
 	uint64_t lost_age_ns;
 	struct buf digest; /* empty: a free place */
@@ -66,7 +69,8 @@ static struct board_mount *place_for(struct board *b, const struct board_mount *
 	return oldest;
 }
 
-static int take(struct kv_digest_hook *h, uint64_t conn, uint32_t pass, struct slice digest)
+static int take(struct kv_digest_hook *h, uint64_t conn, uint32_t pass, const char *volumes,
+		struct slice digest)
 {
 	struct board *b = container_of(h, struct board, hook);
 	struct board_mount new = {.conn = conn, .pass = pass}, *m;
@@ -74,6 +78,7 @@ static int take(struct kv_digest_hook *h, uint64_t conn, uint32_t pass, struct s
 
 	if (err)
 		return err;
+	snprintf(new.volumes, sizeof(new.volumes), "%s", volumes);
 	new.instance = b->scratch.instance;
 	new.has_records = b->scratch.record_count > 0;
 	new.has_lost = b->scratch.lost > 0;
@@ -114,6 +119,17 @@ void board_metrics(void *board, struct metrics *out)
 	metrics_put(out, METRIC_mounts_with_lost_changes, NULL, NULL, count);
 }
 
+static json_t *mount_json(const struct board *b, const struct board_mount *m, bool tables)
+{
+	json_t *o = slow_mount_json(&b->scratch, age_of(b, m), tables);
+	char volumes[UTF8_ESCAPED_SIZE(KV_TENANCY_SIZE)];
+
+	utf8_escape(slice_str(m->volumes), utf8_valid, volumes);
+	if (volumes[0])
+		json_object_set_new(o, "confined_to", json_string(volumes));
+	return o;
+}
+
 static int answer_mounts(void *ctx, struct slice argument, struct buf *out)
 {
 	struct board *b = ctx;
@@ -122,7 +138,7 @@ static int answer_mounts(void *ctx, struct slice argument, struct buf *out)
 
 	for (const struct board_mount *m = b->mounts; m < b->mounts + BOARD_MOUNTS_MAX; m++)
 		if (unpack(b, m))
-			json_array_append_new(list, slow_mount_json(&b->scratch, age_of(b, m), tables));
+			json_array_append_new(list, mount_json(b, m, tables));
 	return topic_put_json(out, json_pack("{s:o}", "mounts", list));
 }
 

@@ -187,9 +187,15 @@ void cli_volume_lost(const char *path)
 
 int cli_open_fs(struct cli_session *s)
 {
+	char paths[KV_TENANCY_SIZE];
 	struct msg m = {""};
 	int err;
 
+	if (s->keyring->trust.who.pass.tenancy.count)
+		return cli_error(CLI_FAILED,
+				 "permission denied: your key is confined to %s, and can only mount: "
+				 "use the files there, or a key with the role user",
+				 kv_tenancy_text(&s->keyring->trust.who.pass.tenancy, paths));
 	fs_backend_kv(&s->backend, s->client, loop_env(s->loop), loop_fibers(s->loop));
 	err = fs_open(&s->backend,
 		      &(struct fs_options){.observer = s->role == KV_ROLE_READER,

@@ -412,7 +412,8 @@ int mounted_verify(struct cli_session *s, const struct mounted_path *p)
 	struct fs *own = NULL;
 	int err = 0;
 
-	if (p->anchor_len == 0 || s->role < KV_ROLE_READER || s->keyring->trust.who.pass.mirror)
+	if (p->anchor_len == 0 || s->role < KV_ROLE_READER || s->keyring->trust.who.pass.mirror ||
+	    s->keyring->trust.who.pass.tenancy.count)
 		return CLI_OK;
 	if (!s->fs) {
 		fs_backend_kv(&backend, s->client, loop_env(s->loop), loop_fibers(s->loop));

@@ -10,8 +10,26 @@
 #include "base/address_list.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "net/address.h"
 #include "tools/output/table.h"
+
+struct msg passes_put_volumes(json_t *o, const struct kv_pass *p)
+{
+	json_t *list = json_array();
+	struct msg text = {""};
+
+	for (uint32_t i = 0; i < p->tenancy.count; i++) {
+		struct slice path = kv_tenancy_path(&p->tenancy, i);
+		char shown[UTF8_ESCAPED_SIZE(KV_TENANCY_SIZE)];
+
+		utf8_escape(path, utf8_printable, shown);
+		msg_add(&text, "%s%s", i ? ", " : "", shown);
+		json_array_append_new(list, json_string(shown));
+	}
+	json_object_set_new(o, "volumes", list); /* frees it without an object */
+	return text;
+}
 
 json_t *passes_key_json(const struct net_public *k)
 {

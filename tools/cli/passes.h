@@ -8,6 +8,8 @@
 #include "tools/cli/cli_admin.h"
 #include "tools/output/json_out.h"
 
+/* Gives @o, which may be NULL, the list `volumes` of a tenant. Returns them as printable text. */
+struct msg passes_put_volumes(json_t *o, const struct kv_pass *p);
 json_t *passes_key_json(const struct net_public *k); /* null for none */
 
 /* Waits a moment for each node to have @r on disk. Names those that do not, also as "unconfirmed" in

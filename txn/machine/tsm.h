@@ -135,6 +135,19 @@ int tsm_command_outline(struct slice command, uint32_t group, struct tsm_outline
 /* Returns what @fn does, or ERR_PROTO. @items are borrowed for the call. */
 typedef int tsm_part_fn(void *ctx, const struct txn_mini *items);
 int tsm_part_show(struct slice part, tsm_part_fn *fn, void *ctx);
+int tsm_request_show(struct slice command, tsm_part_fn *fn, void *ctx); /* each part, until an error */
+
+struct tsm_reach { /* what the answer to a read can tell */
+	enum {
+		TSM_REACH_STORE,  /* anything; or the read is malformed */
+		TSM_REACH_PART,	  /* what `part` names, now or at a pin */
+		TSM_REACH_VOLUME, /* only of `volume` */
+		TSM_REACH_LISTS,  /* the group's claims, or its pins */
+	} kind;
+	struct slice part;
+	uint32_t volume;
+};
+struct tsm_reach tsm_read_reach(struct slice body);
 
 /* A reply that the driver itself makes for a request (ERR_NOT_LEADER, ERR_NOSPACE, ...). */
 void tsm_reply_encode_error(struct buf *out, int err);
@@ -363,7 +376,7 @@ void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns)
  * The first reads @part from the applied state. If it is @settled, a lock gives ERR_BUSY. */
 void tsm_read_stored(struct buf *out, bool settled, struct slice part);
 /* Lists the dentries that prepared transactions write, as far as its limit allows. */
-void tsm_read_locked_names(struct buf *out);
+void tsm_read_locked_names(struct buf *out, uint32_t volume); /* 0: of the whole store */
 int tsm_locked_names_decode(struct slice reply, void (*fn)(void *ctx, struct slice key), void *ctx);
 
 /* May a prepared or waiting transaction, a claimant or the next owner write @key, or

@@ -1,4 +1,5 @@
 /* Shows a client's command to a driver that has to decide whether the client may send it. */
+#include "base/volume_id.h"
 #include "txn/machine/tsm_internal.h"
 
 static void outline_request(const struct command *c, uint32_t group, struct tsm_outline *out)
@@ -76,4 +77,56 @@ int tsm_part_show(struct slice part, tsm_part_fn *fn, void *ctx)
 						 .mut_count = p.mut_count});
 	txn__part_release(&p);
 	return err;
+}
+
+int tsm_request_show(struct slice command, tsm_part_fn *fn, void *ctx)
+{
+	struct command c;
+	int err = txn__command_decode(command, &c) == 0 && c.kind == CMD_REQUEST ? 0 : ERR_PROTO;
+
+	for (uint32_t i = 0; !err && i < c.part_count; i++)
+		err = tsm_part_show(c.parts[i].body, fn, ctx);
+	return err;
+}
+
+/* The switch has no default, so the compiler asks for each new kind of read. */
+static struct tsm_reach reach_of(struct slice body, struct dec *d)
+{
+	struct tsm_reach r = {TSM_REACH_PART, .part = body};
+	uint64_t pin;
+
+	switch ((enum part_other)dec_u64_max(d, INT32_MAX)) {
+	case PART_AT_PIN:
+		pin = dec_u64(d);
+		r.part = dec_rest(d);
+		r.kind = pin == 0 && r.part.len == 0 ? TSM_REACH_LISTS : TSM_REACH_PART;
+		break;
+	case PART_STORED:
+		(void)dec_bool(d);
+		r.part = dec_bytes(d, COMMAND_SIZE_MAX);
+		break;
+	case PART_CLAIMS: r.kind = TSM_REACH_LISTS; break;
+	case PART_USAGE:
+		r.kind = TSM_REACH_VOLUME;
+		r.volume = VOLUME_FIRST + (uint32_t)dec_u64_max(d, VOLUME_IDS - 1);
+		break;
+	case PART_LOCKED:
+		r.kind = TSM_REACH_VOLUME;
+		r.volume = dec_u32(d);
+		break;
+	case PART_PAGE:
+	case PART_HOLDINGS:
+	case PART_QUERY: r.kind = TSM_REACH_STORE; break;
+	}
+	return r;
+}
+
+struct tsm_reach tsm_read_reach(struct slice body)
+{
+	struct tsm_reach r;
+	struct dec d;
+
+	dec_init(&d, body);
+	r = reach_of(body, &d);
+	return d.err ? (struct tsm_reach){.kind = TSM_REACH_STORE} : r;
 }

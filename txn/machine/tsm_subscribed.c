@@ -1,4 +1,5 @@
 /* The reads of subscribers (docs/internals/watchers.md), which disturb no writer. */
+#include "base/volume_id.h"
 #include "txn/machine/tsm_subscribed.h"
 
 #define LOCKS_SEEN_MAX	 65536u /* a large commit may have millions */
@@ -30,9 +31,10 @@ int txn__stored_export(struct tsm *t, struct dec *d)
 	return 0;
 }
 
-void tsm_read_locked_names(struct buf *out)
+void tsm_read_locked_names(struct buf *out, uint32_t volume)
 {
 	enc_u64(out, PART_LOCKED);
+	enc_u64(out, volume);
 }
 
 static bool is_held_to_write(const struct lock_point *p)
@@ -48,6 +50,7 @@ static bool is_held_to_write(const struct lock_point *p)
 int txn__locked_export(struct tsm *t, struct dec *d)
 {
 	struct lock_point *p = txn__point_first(t);
+	uint32_t volume = dec_u32(d);
 
 	if (dec_end(d) != 0)
 		return ERR_PROTO;
@@ -55,7 +58,8 @@ int txn__locked_export(struct tsm *t, struct dec *d)
 	for (uint32_t i = 0; p && i < LOCKS_SEEN_MAX && t->reply.len < LOCKED_BYTES_MAX; i++) {
 		struct slice key = slice_of(p->key, p->key_len);
 
-		if (key_kind(key) == FS_KIND_DENTRY && is_held_to_write(p))
+		if (key_kind(key) == FS_KIND_DENTRY && is_held_to_write(p) &&
+		    (!volume || volume_of_key(key) == volume))
 			enc_bytes(&t->reply, key);
 		p = txn__point_next(p);
 	}

@@ -43,6 +43,8 @@ int kv__passes_date(struct kv_node *n, struct kv_access *next, uint32_t lifetime
 
 		if (p->mirror && !kv__has(n, KV_FEATURE_MIRROR_ROLE))
 			return kv_feature_refuse(KV_FEATURE_MIRROR_ROLE, ERR_CONDITION, m);
+		if (p->tenancy.count && !kv__has(n, KV_FEATURE_TENANTS))
+			return kv_feature_refuse(KV_FEATURE_TENANTS, ERR_CONDITION, m);
 		if (p->mirror && next->adopted_count > KV_ADOPTED_MAX - 2 * KV_PASSES_MAX)
 			return msg_set(m, ERR_CONDITION, "the store was closed with too many mounts");
 		if (!lacks_date(n, p))

@@ -2,6 +2,7 @@
  * is good, the caller gets ERR_BUSY while a fiber asks. */
 #include "base/err.h"
 #include "kv/feed_wire.h"
+#include "kv/node/access/confine.h"
 #include "kv/node/node_internal.h"
 
 #define PACE_NS	 (500 * NS_PER_MS) /* a session takes two steps: its id, and its record */
@@ -177,6 +178,10 @@ bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_reque
 	struct kv_warrant w;
 	int err;
 
+	if (q->group == 0 && c->type == KV_EXEC && kv_confine_reuses_id(&n->roster.access, command)) {
+		answer_instead(n, c, &(struct kv_warrant){KV_WARRANT_IGNORE, .status = ERR_EXISTS});
+		return false;
+	}
 	if (!conn)
 		return true;
 	if ((conn->identity.mirror && is_live_call(c, q)) ||

@@ -64,9 +64,10 @@ function transactionFacts({open, commits, conflicts, aborts, unknown, mean_commi
 	};
 }
 
-function details({session, caches, transactions}) {
+function details({session, confined_to, caches, transactions}) {
 	return {
 		session,
+		...confined_to && {'confined to': userText(confined_to)},
 		'cached inodes': `${number(caches.inodes)} · ${size(caches.inode_bytes)}`,
 		'leased objects': `${number(caches.lease_objects)} · ${size(caches.lease_bytes)}`,
 		'cache hits': number(caches.lease_hits),

@@ -260,7 +260,8 @@ static void count_reset(void *ctx, bool is_refused)
 SIM_WRAP(struct kv_feed *, kv_feed_open, (struct kv_client *c, const struct kv_feed_listener *l))
 {
 	tracker_reset = l->reset;
-	return __real_kv_feed_open(c, &(struct kv_feed_listener){l->hint, count_reset, l->ctx});
+	return __real_kv_feed_open(c, &(struct kv_feed_listener){l->hint, count_reset, l->ctx,
+								 l->volume});
 }
 
 /* The life of one tracker. */

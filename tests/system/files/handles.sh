@@ -99,6 +99,30 @@ test_mounts_of_other_trees_refuse_them() {
 	done
 }
 
+# The number of a file outside, with the generation of this mount.
+forge() { # forge NAME PATH_ON_THE_OTHER_MOUNT
+	take "$1" "$2"
+	take own "$MNT2/own"
+	dd if="$T/own.handle" of="$T/$1.handle" bs=4 skip=4 seek=4 count=1 conv=notrunc status=none
+}
+test_a_mount_in_a_volume_opens_nothing_outside() {
+	ask volume create other
+	mkdir -p "$MNT"/{plain,top/deep}
+	echo outside | tee "$MNT"/{outside,other/outside,plain/own,top/own,top/deep/own}
+	mount_anew subdir=plain
+	forge outside "$MNT/outside"
+	holds_text outside outside
+	for options in subdir=top subdir=top/deep; do
+		mount_anew $options
+		for path in outside other/outside other plain; do
+			forge outside "$MNT/$path"
+			is_stale outside
+		done
+	done
+	forge above "$MNT/top"
+	is_stale above
+}
+
 # Each new store gives its first file the same number.
 test_another_store_refuses_them() {
 	local step

@@ -75,6 +75,8 @@ static json_t *show_pass(const struct access_args *a, const struct kv_pass *p)
 			  CELLS(p->name, kv_role_text(p->role, p), states[p->state], key));
 	if (p->role == KV_ROLE_USER)
 		show_export(a, &p->export, o);
+	if (p->tenancy.count)
+		access_say(a, "  in %s\n", passes_put_volumes(o, p).text);
 	return o;
 }
 
@@ -226,6 +228,8 @@ static int grant(struct access_args *a)
 	if (rc == CLI_OK && q.lifetime_s && !census_has(a->census, KV_FEATURE_EXPIRY))
 		rc = cli_error(CLI_FAILED, "--expires needs level %u: see `paxfs upgrade`",
 			       KV_LEVEL_EXPIRY);
+	if (rc == CLI_OK && a->volume_count > 0)
+		rc = access_find_volumes(a);
 	if (rc == CLI_OK)
 		rc = a->make_key ? grant_key_file(a, &q) : grant_token(a, &q);
 	kv_access_release(&q.with);
@@ -254,6 +258,10 @@ static const char *wrong_grant(const struct access_args *a)
 		return "only the role user takes --uid, --gid, --groups, --no-root-squash and --prefix";
 	if ((role > KV_ROLE_MOUNT || a->pass.mirror) && x->read_only)
 		return "only the roles mount and user take --read-only";
+	if (a->volume_count > 0 && role != KV_ROLE_MOUNT)
+		return "only the role mount takes --volume; a user takes --prefix";
+	if (a->volume_count > 0 && !x->read_only)
+		return "--volume needs --read-only: the nodes cannot confine a mount that writes";
 	if (a->has_ids && (x->uid == KV_NO_UID || x->gid == KV_NO_UID))
 		return "give both --uid and --gid";
 	return NULL;
@@ -280,7 +288,7 @@ int access_grant(struct access_args *a)
 	p->export.root_squash &= p->export.uid == KV_NO_UID;
 	if (!a->keys)
 		snprintf(p->name, sizeof(p->name), "%s", a->words[1]);
-	return access_as_admin(a, grant);
+	return access_with_volumes(a, grant);
 }
 
 /* ---- revoke ---- */

@@ -108,6 +108,9 @@ static int use(struct cli_session *s, void *ctx)
 	net_public_format(&s->keyring->trust.cluster, key);
 	access_say(u->args, "you are %s, with the role %s\n  cluster    %s\n  endpoints  %s\n",
 		   who->pass.name, kv_role_text(who->role, &who->pass), key, s->endpoints);
+	if (who->pass.tenancy.count)
+		access_say(u->args, "  volumes    %s\n",
+			   passes_put_volumes(u->args->result, &who->pass).text);
 	json_put_text(u->args->result, "name", who->pass.name);
 	json_put_text(u->args->result, "role", kv_role_text(who->role, &who->pass));
 	json_put_text(u->args->result, "cluster_key", key);

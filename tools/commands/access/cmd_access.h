@@ -3,6 +3,7 @@
 #define PAXFS_TOOLS_COMMANDS_CMD_ACCESS_H
 
 #include "tools/ask/census.h"
+#include "tools/cli/mounted.h"
 #include "tools/cli/passes.h"
 
 struct access_args {
@@ -11,6 +12,9 @@ struct access_args {
 	int word_count;
 
 	struct kv_pass pass; /* for `grant` */
+	const char *volume_args[KV_TENANCY_VOLUMES];
+	struct mounted_path volumes[KV_TENANCY_VOLUMES];
+	uint32_t volume_count;
 	const char *keys, *make_key, *without, *expect, *revoke;
 	const char *token_file; /* for `use`, from `paxfs mount`; NULL: standard input */
 	char members[KV_ENDPOINTS_SIZE]; /* with it, `use` may leave the nodes' addresses here */
@@ -35,6 +39,10 @@ void access_say(const struct access_args *a, const char *fmt, ...)
 int access_ls(struct access_args *a); /* access_admin.c */
 int access_grant(struct access_args *a);
 int access_revoke(struct access_args *a);
+/* access_volumes.c: --volume, and what it becomes in `pass` */
+int access_take_volume(const char *command, const char *path, void *args);
+int access_with_volumes(struct access_args *a, int (*run)(struct access_args *a)); /* as an admin */
+int access_find_volumes(struct access_args *a); /* from that @run */
 int access_key(struct access_args *a); /* access_own.c */
 int access_use(struct access_args *a);
 int access_read_token(const char *path, struct kv_token *out); /* "-": standard input */

@@ -7,6 +7,7 @@
 #include "kv/access/ownership.h"
 #include "observe/recording/calls.h"
 #include "tools/ask/census.h"
+#include "tools/cli/passes.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
 #include "tools/cli/sessions.h"
@@ -81,6 +82,8 @@ static int show_json(struct cli_session *s, const struct session_list *l, const 
 		copy_or_null(o, report, "read_only");
 		if (pass)
 			json_put_text(o, "pass", pass->name);
+		if (pass && pass->tenancy.count)
+			(void)passes_put_volumes(o, pass);
 		json_array_append_new(all, o);
 	}
 	return json_print(all, JSON_COMPACT);
@@ -106,6 +109,8 @@ static void show_text(struct cli_session *s, const struct session_list *l, const
 				CELL("%8" PRIu64 " s ago", seconds_since(s, e->renewed_ns)),
 				pass ? pass->name : "-", mode.text,
 				report ? calls_text(report, "version") : "-", e->name));
+		if (pass && pass->tenancy.count)
+			printf("  confined to %s\n", passes_put_volumes(NULL, pass).text);
 	}
 }
 

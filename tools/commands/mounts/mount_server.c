@@ -18,7 +18,31 @@
 
 static struct anchor_link to_anchor;
 
-static void on_admitted(void *ctx)
+/* A tenant cannot look up the names above its volume, so its credential has them. */
+static int choose_volume(struct mount_options *o, const struct kv_tenancy *t, struct msg *m)
+{
+	char paths[KV_TENANCY_SIZE];
+	const char *rest;
+	struct slice path;
+	int index;
+
+	if (!o->subdir && t->count == 1)
+		o->subdir = mem_must_strdup(t->paths);
+	index = o->subdir ? kv_tenancy_find(t, o->subdir, &rest) : -1;
+	if (index < 0)
+		return msg_set(m, ERR_PERM,
+			       "your key is confined to %s: give -o subdir= with %s, or with a "
+			       "directory below",
+			       kv_tenancy_text(t, paths), t->count == 1 ? "that path" : "one of these");
+	path = kv_tenancy_path(t, (uint32_t)index);
+	mem_free(o->volume.path);
+	o->volume.path = mem_must_printf("%.*s", (int)path.len, (const char *)path.p);
+	o->volume.root = t->roots[index];
+	o->volume.subdir_len = (size_t)(rest - o->subdir);
+	return 0;
+}
+
+static int on_admitted(void *ctx, struct msg *m)
 {
 	struct mount_args *a = ctx;
 	const struct kv_trust *t = &a->keyring->trust;
@@ -35,6 +59,7 @@ static void on_admitted(void *ctx)
 	a->options.local_locks |= a->options.observer;
 	if (a->notice.text[0])
 		log_info("%s", a->notice.text);
+	return t->who.pass.tenancy.count ? choose_volume(&a->options, &t->who.pass.tenancy, m) : 0;
 }
 
 static int open_keyring(struct mount_args *a, const char *dir, struct msg *m)

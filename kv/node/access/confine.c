@@ -1,0 +1,264 @@
+/* No switch here has a default, so the compiler asks for a rule for each new kind. */
+#include "kv/node/access/confine.h"
+
+#include "base/err.h"
+#include "kv/feed_wire.h"
+#include "kv/layout.h"
+#include "kv/lease_wire.h"
+#include "kv/places.h"
+#include "kv/volumes.h"
+#include "kv/wire.h"
+#include "txn/machine/tsm.h"
+
+#define NUMBER_END	KEY_KIND_AT /* bytes of a key: place and number */
+#define VOLUME_END	6u	    /* the volume's id ends in the middle of the last of these */
+#define DATA_ID_OFFSET	72u	    /* in an inode (fs/format.h) */
+
+/* ---- keys and ranges; an empty @to means the key alone ---- */
+
+static bool is_own(const struct kv_tenancy *t, struct slice key, struct slice to)
+{
+	if (key.len < NUMBER_END || be16_get(key.p) >= TXN_PLACES || key.p[2] >= 0x80 ||
+	    !kv_tenancy_has(t, volume_of(be64_get(key.p + 2))))
+		return false;
+	return to.len == 0 || (to.len >= VOLUME_END && memcmp(key.p, to.p, VOLUME_END - 1) == 0 &&
+			       key.p[VOLUME_END - 1] >> 4 == to.p[VOLUME_END - 1] >> 4);
+}
+
+/* Do all its keys begin with @prefix? */
+static bool is_within(struct slice prefix, struct slice key, struct slice to)
+{
+	size_t last = prefix.len - 1;
+
+	if (!slice_has_prefix(key, prefix))
+		return false;
+	return to.len == 0 || slice_has_prefix(to, prefix) ||
+	       (to.len == prefix.len && memcmp(to.p, prefix.p, last) == 0 &&
+		to.p[last] == prefix.p[last] + 1);
+}
+
+static bool is_meta(const char *name, struct slice key, struct slice to)
+{
+	struct buf prefix = BUF_INIT;
+	bool yes;
+
+	kv_meta_key(&prefix, name);
+	buf_must(&prefix);
+	yes = is_within(buf_slice(&prefix), key, to);
+	buf_release(&prefix);
+	return yes;
+}
+
+static bool may_read(const struct kv_tenancy *t, struct slice key, struct slice to)
+{
+	static const uint8_t system[TXN_KEY_HEAD] = {[NUMBER_END - 1] = 1, FS_KIND_SYSTEM};
+
+	return is_own(t, key, to) || is_within(slice_of(system, sizeof(system)), key, to) ||
+	       is_meta(KV_KEY_SESSION, key, to) || is_meta(KV_KEY_SNAPSHOTS, key, to) ||
+	       is_meta(KV_KEY_INODES, key, to);
+}
+
+/* ---- parts ---- */
+
+/* Any other reference would turn the contents of a file into a pointer. */
+static bool is_pointer(uint8_t from_kind, const struct txn_read *r)
+{
+	if (from_kind == FS_KIND_DENTRY)
+		return r->offset == 0 && r->ref_kind == FS_KIND_INODE;
+	return from_kind == FS_KIND_INODE && r->offset == DATA_ID_OFFSET &&
+	       r->ref_kind == FS_KIND_BLOCK;
+}
+
+/* The decoder has checked that `from` is an earlier GET or GET_REF. */
+static bool allows_read(const struct kv_tenancy *t, const struct txn_mini *m, const struct txn_read *r)
+{
+	const struct txn_read *from = &m->reads[r->from];
+
+	switch (r->kind) {
+	case TXN_GET:
+	case TXN_SCAN:
+	case TXN_SCAN_KEYS: return may_read(t, r->key, r->to);
+	case TXN_GET_REF:
+		if (from->kind == TXN_GET_REF)
+			return is_pointer(from->ref_kind, r);
+		return is_own(t, from->key, from->to) && is_pointer(key_kind(from->key), r);
+	case TXN_SCAN_REF:
+		return is_own(t, r->key, r->to) && is_pointer(key_kind(r->key), r) &&
+		       is_within(slice_of(r->key.p, TXN_KEY_HEAD), r->key, r->to);
+	}
+	return false;
+}
+
+/* A failed condition returns the value, so it is a read. The warrant judges a session's record. */
+static int check_part(void *tenancy, const struct txn_mini *m)
+{
+	bool ok = true;
+
+	for (uint32_t i = 0; ok && i < m->cond_count; i++)
+		ok = may_read(tenancy, m->conds[i].key, m->conds[i].to);
+	for (uint32_t i = 0; ok && i < m->read_count; i++)
+		ok = allows_read(tenancy, m, &m->reads[i]);
+	for (uint32_t i = 0; ok && i < m->mut_count; i++)
+		ok = is_meta(KV_KEY_SESSION, m->muts[i].key, m->muts[i].to);
+	return ok ? 0 : ERR_ACCESS;
+}
+
+/* ---- the bodies of calls on a group ---- */
+
+static bool allows_reading(const struct kv_tenancy *t, struct slice body)
+{
+	struct tsm_reach r = tsm_read_reach(body);
+
+	switch (r.kind) {
+	case TSM_REACH_PART: return tsm_part_show(r.part, check_part, (void *)t) == 0;
+	case TSM_REACH_VOLUME: return kv_tenancy_has(t, r.volume);
+	case TSM_REACH_LISTS: return true;
+	case TSM_REACH_STORE: break;
+	}
+	return false;
+}
+
+static bool allows_stale(const struct kv_tenancy *t, struct slice body)
+{
+	uint64_t max_stale_ns;
+
+	return kv_stale_read_decode(body, &max_stale_ns, &body) == 0 && allows_reading(t, body);
+}
+
+static bool allows_command(const struct kv_tenancy *t, struct slice command)
+{
+	struct tsm_outline q;
+
+	if (tsm_command_outline(command, 0, &q) != 0)
+		return false;
+	switch (q.kind) {
+	case TSM_REQUEST:
+		return !q.lock_only && !q.lock && tsm_request_show(command, check_part, (void *)t) == 0;
+	case TSM_CANCEL:
+	case TSM_CLOSE: return true; /* the warrant judges whose session it is */
+	case TSM_FLOOR:
+	case TSM_PIN:
+	case TSM_MOVE: break;
+	}
+	return false;
+}
+
+/* The lessor, too, stops at a malformed wish. */
+static bool allows_wishes(const struct kv_tenancy *t, struct slice wishes)
+{
+	struct kv_wish w;
+	struct dec d;
+
+	for (dec_init(&d, wishes); kv_wish_next(&d, &w);)
+		if (!is_own(t, w.key, w.to))
+			return false;
+	return true;
+}
+
+static bool allows_leased(const struct kv_tenancy *t, struct slice body)
+{
+	struct kv_leased q;
+
+	if (kv_leased_decode(body, &q, &body) != 0)
+		return false;
+	switch (q.op) {
+	case KV_LEASED_READ: return allows_wishes(t, q.wishes) && allows_reading(t, body);
+	case KV_LEASED_EXEC: return allows_command(t, body);
+	case KV_LEASED_RENEW:
+	case KV_LEASED_ACK:
+	case KV_LEASED_LEAVE: return true;
+	}
+	return false;
+}
+
+static bool allows_watch(const struct kv_tenancy *t, struct slice body)
+{
+	struct kv_watch_request w;
+	struct kv_feed_request q;
+
+	if (!kv_feed_is_request(body))
+		return kv_watch_request_decode(body, &w) == 0 && may_read(t, w.key, (struct slice){0});
+	if (kv_feed_request_decode(body, &q) != 0)
+		return false;
+	switch (q.op) {
+	case KV_FEED_POLL: return kv_tenancy_has(t, q.volume);
+	case KV_FEED_FOLLOW: return true;
+	case KV_FEED_NOTICES: break;
+	}
+	return false;
+}
+
+static bool is_weighing(struct slice body)
+{
+	return body.len == KV_WEIGHT_REQUEST_SIZE && body.p[0] == KV_WEIGHT_TAG;
+}
+
+/* ---- frames ---- */
+
+bool kv_confine_allows(const struct kv_tenancy *t, uint8_t type, struct slice body)
+{
+	struct kv_group_request q = {0};
+	bool has_group = kv_group_request_decode(body, &q) == 0;
+
+	switch ((enum kv_frame)type) {
+	case KV_READ: return has_group && (is_weighing(q.body) || allows_reading(t, q.body));
+	case KV_READ_STALE: return has_group && allows_stale(t, q.body);
+	case KV_EXEC:
+	case KV_ADMIN: return has_group && allows_command(t, q.body);
+	case KV_LEASED: return has_group && allows_leased(t, q.body);
+	case KV_WATCH:
+	case KV_KEEP: return has_group && allows_watch(t, q.body);
+	case KV_VOLUME: return has_group && q.body.len == 2 && kv_tenancy_has(t, be16_get(q.body.p));
+
+	/* Their answers hold no key and no path. */
+	case KV_MAP: case KV_OPEN: case KV_STATUS: case KV_IDENTITY: case KV_REPORT: case KV_PAPERS:
+	case KV_WHO: case KV_PRESENT: case KV_CLAIM: case KV_DIGEST: case KV_VITALS:
+		return true;
+
+	/* Of writers, users and admins. */
+	case KV_PUSH: case KV_PACKED: case KV_FILE: case KV_INIT: case KV_HAND_OVER: case KV_FLUSH:
+	case KV_DESCRIBE: case KV_CHECKSUM: case KV_STEER: case KV_RESCUE: case KV_VISITORS:
+	case KV_ACCESS: case KV_OBSERVE: case KV_SCRUB: case KV_ROTATE:
+	/* Of nodes. */
+	case KV_NODE_HELLO: case KV_PAXOS: case KV_TXN: case KV_NEWS: case KV_NODE_INTRO:
+	case KV_NODE_POLL: case KV_NODE_REPORT: case KV_NODE_ORDER: case KV_NODE_RESCUED:
+	case KV_NODE_HELD_UP: case KV_WAITED: case KV_NODE_BLOCKS: case KV_NODE_HAVE:
+	case KV_NODE_LACK: case KV_NODE_PACKED: case KV_SNAPSHOT: case KV_ENROL: case KV_SECRET:
+	case KV_NODE_VOTE: case KV_NODE_VOLUMES: case KV_MEND:
+		break;
+	}
+	return false;
+}
+
+/* ---- the catalog of volumes ---- */
+
+static bool names_other_root(const struct kv_access *a, uint64_t root)
+{
+	for (const struct kv_pass *p = a->passes; p < a->passes + a->pass_count; p++)
+		for (uint32_t i = 0; p->state != KV_PASS_REVOKED && i < p->tenancy.count; i++)
+			if (volume_of(p->tenancy.roots[i]) == volume_of(root) &&
+			    p->tenancy.roots[i] != root)
+				return true;
+	return false;
+}
+
+/* A record begins with the volume's root. */
+static int find_reuse(void *access, const struct txn_mini *m)
+{
+	for (const struct txn_mut *u = m->muts; u < m->muts + m->mut_count; u++) {
+		struct dec d;
+
+		dec_init(&d, u->value);
+		if (u->kind == TXN_PUT && is_meta(KV_KEY_VOLUMES, u->key, u->to) &&
+		    names_other_root(access, dec_u64(&d)))
+			return ERR_EXISTS;
+	}
+	return 0;
+}
+
+bool kv_confine_reuses_id(const struct kv_access *a, struct slice command)
+{
+	return a->pass_count > 0 && command.len > 0 &&
+	       memmem(command.p, command.len, KV_KEY_VOLUMES, strlen(KV_KEY_VOLUMES)) &&
+	       tsm_request_show(command, find_reuse, (void *)a) == ERR_EXISTS;
+}

@@ -1,0 +1,14 @@
+/* Which frames a tenant may send (docs/internals/access.md, "Tenants"). Pure.
+ *
+ * These rules come on top of the role's and the warrant's. They refuse whatever they do not know. */
+#ifndef PAXFS_KV_NODE_ACCESS_CONFINE_H
+#define PAXFS_KV_NODE_ACCESS_CONFINE_H
+
+#include "kv/access/access.h"
+
+bool kv_confine_allows(const struct kv_tenancy *t, uint8_t type, struct slice body);
+
+/* Would @command, of anybody, give a tenant's volume id to another volume? */
+bool kv_confine_reuses_id(const struct kv_access *a, struct slice command);
+
+#endif

@@ -402,7 +402,7 @@ static void die_after_founding(void)
 	CHECK_TRUE(kvf_wait(&f, answers, NULL));
 }
 
-static void tombstone_story(struct kvf *k)
+static void lose_the_tombstone(struct kvf *k)
 {
 	begin(1);
 	move_to(2);
@@ -416,11 +416,33 @@ static void tombstone_story(struct kvf *k)
 	promise_in_a_later_epoch();
 	CHECK_OK(kvf_start(k, 1));
 	CHECK_TRUE(kvf_wait(k, answers, NULL));
+}
 
-	die_after_founding();
+static void use_group_2_after_a_rescue(void)
+{
 	CHECK_U64_EQ(rescue().group, 1);
 	move_to(2);
 	check_value("old");
+}
+
+static void tombstone_story(struct kvf *k)
+{
+	lose_the_tombstone(k);
+	die_after_founding();
+	use_group_2_after_a_rescue();
+}
+
+static void former_member_story(struct kvf *k)
+{
+	lose_the_tombstone(k);
+	use_group_2_after_a_rescue();
+}
+
+static void a_former_member_serves_without_a_restart(void)
+{
+	kvf_open(&f, 3, NULL);
+	kvf_run(&f, former_member_story);
+	kvf_close(&f);
 }
 
 static void a_group_starts_anew_over_its_tombstone(void)
@@ -432,6 +454,7 @@ static void a_group_starts_anew_over_its_tombstone(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(a_group_starts_anew_over_its_tombstone),
+	CHECK_TEST(a_former_member_serves_without_a_restart),
 	CHECK_TEST(a_leftover_replaces_a_lost_target),
 	CHECK_TEST(a_stale_source_gives_its_shard_up),
 	CHECK_TEST(a_halted_node_takes_no_roster_from_metas_state),

@@ -216,10 +216,12 @@ void kv__rescue_flushed(struct node_group *g, const struct kv_time *t)
 		return;
 	log_warn("group=%u: a rescue begins a new epoch behind slot %llu", g->id,
 		 (unsigned long long)g->founding);
-	if (kv_replica_damage(g->replica, NULL) == KV_LOST)
+	if (kv_replica_damage(g->replica, NULL) == KV_LOST) {
+		kv__adopt_state(g); /* it may not have been a member */
 		kv__repair_fetched(g, g->founding, 0);
-	else
+	} else {
 		kv__take_state(g, g->founding, t);
+	}
 	g->founding = g->flush_ticket = 0;
 }
 

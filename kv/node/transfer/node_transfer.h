@@ -92,6 +92,7 @@ void kv__fetch_start(struct kv_node *n, struct node_group *g, uint32_t from);
 /* The same, but it takes only a patch. A damaged replica stays damaged. */
 void kv__fetch_patch(struct node_group *g, uint32_t from);
 bool kv__learner_lacks_log(const struct node_group *g); /* it has a state, but needs more patches */
+void kv__adopt_state(struct node_group *g); /* the node holds the group from now on */
 void kv__take_state(struct node_group *g, uint64_t slot, const struct kv_time *t); /* the engine's */
 void kv__fetch_cancel_all(struct kv_node *n);
 /* "" or what the fetch is at. */

@@ -37,7 +37,7 @@ static void log_end(const struct snapshot_fetch *f, int err)
 }
 
 /* Every install ends here, before the replica hears of it. */
-static void adopt_state(struct node_group *g)
+void kv__adopt_state(struct node_group *g)
 {
 	FAILPOINT_IF(is_learner(g), learner_installed);
 	g->node->groups[g->id] = g;
@@ -50,7 +50,7 @@ static void adopt_state(struct node_group *g)
 
 void kv__take_state(struct node_group *g, uint64_t slot, const struct kv_time *t)
 {
-	adopt_state(g);
+	kv__adopt_state(g);
 	kv_replica_installed(g->replica, slot, t);
 }
 
@@ -65,7 +65,7 @@ static void end_install(struct snapshot_fetch *f)
 		kv_replica_patched(g->replica);
 	if (!f->patch.least) /* no verdict is about the new state */
 		dispute_checked(&g->repair.copy.dispute, UINT64_MAX, false);
-	adopt_state(g);
+	kv__adopt_state(g);
 	if (f->goal == FETCH_REPAIR)
 		kv__repair_fetched(g, f->applied, 0);
 	else

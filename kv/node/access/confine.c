@@ -109,6 +109,8 @@ static bool allows_reading(const struct kv_tenancy *t, struct slice body)
 {
 	struct tsm_reach r = tsm_read_reach(body);
 
+	if (body.len == 0) /* a probe for the leader */
+		return true;
 	switch (r.kind) {
 	case TSM_REACH_PART: return tsm_part_show(r.part, check_part, (void *)t) == 0;
 	case TSM_REACH_VOLUME: return kv_tenancy_has(t, r.volume);

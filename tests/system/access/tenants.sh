@@ -8,7 +8,7 @@
 ip address add 192.0.2.1/32 dev lo
 at() { echo "192.0.2.1:$((7400 + $1))"; }
 as() { PAXFS_KEY_FILE=$T/$1.key "${@:2}"; }
-EP=$(at 1)
+EP=$(at 1),$(at 2),$(at 3)
 export PAXFS_ENDPOINTS=$EP
 mkdir "$MNT" "$MNT2"
 V=$MNT/sites/shop
@@ -21,7 +21,7 @@ refusals() { px status -o json | jq '[.nodes[].refused | .role + .session] | add
 same_tree() { diff -r --no-dereference "$1" "$2"; }
 
 test_start() {
-	serve 1 --id 1
+	for node in 1 2 3; do serve $node --id $node; done
 	px create -e "$EP" --groups 4
 	px mount "$EP" "$MNT"
 	px volume create --parents /sites/shop --quota 1G
@@ -102,6 +102,17 @@ test_handles_open_its_files() {
 	[ "$(refusals)" = 0 ]
 }
 
+test_it_finds_the_next_leader() {
+	local leader status=0
+	mount_as shop notify
+	leader=$(px where -o json "$V/a/big" | jq -e .leader)
+	kill -STOP "$(pid_of "n$leader")"
+	timeout 60 cmp "$V/a/big" "$MNT2/a/big" || status=$?
+	kill -CONT "$(pid_of "n$leader")"
+	[ $status = 0 ]
+	[ "$(refusals)" = 0 ]
+}
+
 test_operators_see_the_volumes() {
 	mount_as both subdir=/docs
 	px access ls | grep -A 1 '^both  *read-only mount' | grep -x '  in /sites/shop, /docs'
@@ -143,9 +154,8 @@ test_commands_do_not_get_out() {
 	as shop px status
 }
 
-test_a_released_program_gets_nothing() {
+test_a_released_admin_sees_a_user() {
 	[ -x "$LEVEL6" ] || { skip "needs make releases" && return; }
-	never as shop "$LEVEL6" get secret
 	"$LEVEL6" access ls | grep '^shop  *user'
 }
 

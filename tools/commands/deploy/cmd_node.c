@@ -36,6 +36,7 @@
 #include "tools/cli/passes.h"
 #include "tools/cli/restart.h"
 #include "tools/commands/commands.h"
+#include "tools/commands/deploy/data_disks.h"
 #include "tools/commands/deploy/node_data.h"
 #include "tools/commands/deploy/node_successor.h"
 #include "tools/commands/deploy/service.h"
@@ -645,6 +646,8 @@ int cmd_node(int argc, char **argv)
 	rc = r.args.token_file ? read_token(&r.args) : CLI_OK;
 	if (rc == CLI_OK)
 		rc = resolve(&r.args);
+	if (rc == CLI_OK)
+		rc = data_disks_check(r.args.cfg.dir, r.args.cfg.blocks);
 	if (rc == CLI_OK)
 		rc = node_data_become_owner(r.args.cfg.dir, r.args.mountpoint != NULL);
 	if (rc == CLI_OK)

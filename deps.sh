@@ -24,7 +24,7 @@ packages_test=(
 	inotify-tools curl prometheus e2fsprogs xfsprogs btrfs-progs time mkdocs
 )
 packages_full=(nfs-ganesha nfs-ganesha-vfs rpcbind libnfs-utils samba samba-vfs-modules smbclient postgresql
-	busybox-static qemu-system-x86 kmod cpio xz-utils nodejs syncthing nginx-light)
+	busybox-static qemu-system-x86 kmod cpio xz-utils nodejs syncthing nginx-light cryptsetup-bin fscrypt)
 
 die() {
 	printf 'deps: %s\n' "$*" >&2

@@ -5,7 +5,8 @@
 set -euo pipefail
 series=$1 dir=$2
 PATH=$PATH:/usr/sbin:/sbin
-MODULES=(virtio_pci virtio_blk 9pnet_virtio 9p crc32c_generic ext4 fuse loop overlay veth sch_tbf tcp_diag)
+MODULES=(virtio_pci virtio_blk 9pnet_virtio 9p crc32c_generic ext4 fuse loop overlay veth sch_tbf tcp_diag
+	dm_crypt aesni_intel xts ecb cts sha512_generic algif_skcipher)
 
 newest() {
 	apt-cache search --names-only "^linux-image-${series//./\\.}\\.[0-9]+[-+][0-9deb+]+-amd64\$" |

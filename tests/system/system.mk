@@ -61,3 +61,7 @@ test-arm64: ## Build with a cross compiler, and test checksums and fibers under 
 .PHONY: spread
 spread: all helpers ## Let the balancer spread the load of one group, rest, and merge shards (as root)
 	@BUILD=$(BUILD) tests/system/run.sh spread
+
+.PHONY: test-luks
+test-luks: all helpers $(BUILD)/kernels/6.1/vmlinuz ## The manual's recipe for LUKS, on Debian's Linux 6.1 in QEMU
+	@BUILD=$(BUILD) tests/kernels/guest.sh 6.1 tests/system/run.sh luks

@@ -37,16 +37,6 @@ test_the_recipe_reveals_nothing() {
 	cut_power
 	image_reveals 0
 }
-test_no_node_starts_without_its_disk() {
-	refuses "$DISK is not mounted" --data "$DISK"
-	refuses "$DISK is not mounted" --data "$DATA"
-	refuses "$DISK is not mounted" --data "$T/new" --blocks "$DISK"
-	[ -z "$(ls -A "$DISK")" ]
-	mkdir "$T/plain"
-	echo "#/dev/old $T/plain ext4 defaults" >>/etc/fstab
-	serve 1 --id 1 --data "$T/plain"
-	node_kill 1
-}
 test_no_node_starts_on_a_locked_directory() {
 	attach
 	mount "$DISK"

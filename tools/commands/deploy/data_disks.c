@@ -3,10 +3,8 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <linux/fscrypt.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -44,7 +42,7 @@ int data_disks_mount(const char *path)
 	return rc;
 }
 
-/* ---- disks that are not ready ---- */
+/* ---- locked directories ---- */
 
 /* The real path of @path, or of its nearest parent that exists. */
 static bool find_existing(const char *path, char real[PATH_MAX])
@@ -80,60 +78,26 @@ static bool is_locked(const char *dir)
 	return locked;
 }
 
-static bool lacks_mount(const char *dir)
-{
-	struct statx st;
-
-	return statx(AT_FDCWD, dir, 0, 0, &st) == 0 &&
-	       (st.stx_attributes_mask & ~st.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
-}
-
-/* It resolves no mount point, because another one may hang. In a chroot, "/" need not be a mount. */
-static int check_mounted(const char *dir)
-{
-	FILE *fstab = fopen("/etc/fstab", "re");
-	char line[PATH_MAX], point[PATH_MAX], first;
-	int rc = CLI_OK;
-
-	while (rc == CLI_OK && fstab && fgets(line, sizeof(line), fstab)) {
-		if (sscanf(line, " %c", &first) != 1 || first == '#' ||
-		    sscanf(line, "%*s %4095s", point) != 1)
-			continue;
-		for (size_t len = strlen(point); len > 0 && point[len - 1] == '/';)
-			point[--len] = '\0';
-		if (point[0] && node_data_is_within(dir, point) && lacks_mount(point))
-			rc = cli_error(CLI_FAILED,
-				       "%s is not mounted, although /etc/fstab lists it: mount its disk",
-				       point);
-	}
-	if (fstab)
-		(void)fclose(fstab);
-	return rc;
-}
-
-static int check_directory(const char *path, bool is_new)
+static int check_directory(const char *path)
 {
 	char real[PATH_MAX];
 
-	if (!path || !find_existing(path, real))
+	if (!path || !find_existing(path, real) || !is_locked(real))
 		return CLI_OK;
-	if (is_locked(real))
-		return cli_error(CLI_FAILED,
-				 "%s is encrypted and locked: unlock it with `fscrypt unlock` "
-				 "(docs/deploy/encryption.md)",
-				 real);
-	return is_new ? check_mounted(real) : CLI_OK;
+	return cli_error(CLI_FAILED,
+			 "%s is encrypted and locked: unlock it with `fscrypt unlock` "
+			 "(docs/deploy/encryption.md)",
+			 real);
 }
 
 int data_disks_check(const char *data, const char *blocks)
 {
-	bool is_new = datadir_state(data) == DATADIR_IS_EMPTY;
 	char *link = mem_must_printf("%s/%s", data, DATADIR_BLOCKS);
 	char *linked = block_dir_of_link(AT_FDCWD, link);
-	int rc = check_directory(data, is_new);
+	int rc = check_directory(data);
 
 	if (rc == CLI_OK)
-		rc = check_directory(blocks ? blocks : linked, is_new);
+		rc = check_directory(blocks ? blocks : linked);
 	mem_free(linked);
 	mem_free(link);
 	return rc;

@@ -6,9 +6,8 @@
  * Returns an exit code, and has told any failure. */
 int data_disks_mount(const char *path);
 
-/* Fails if fscrypt has locked @data or @blocks, or if a new node would begin below a mount point of
- * /etc/fstab that lacks its disk. Neither directory need exist; @blocks may be NULL. Returns an exit
- * code, and has told any failure. */
+/* Fails if fscrypt has locked @data or @blocks. Neither directory need exist; @blocks may be NULL.
+ * Returns an exit code, and has told any failure. */
 int data_disks_check(const char *data, const char *blocks);
 
 #endif

@@ -316,7 +316,6 @@ int ck__fix_cookie(struct ck *c, struct slice key, const struct fs_dentry *d);
 int ck__fix_type(struct ck *c, const struct ck_suspect *s, uint16_t type);
 int ck__fix_parent(struct ck *c, const struct ck_suspect *s);
 int ck__fix_links(struct ck *c, const struct ck_suspect *s);
-int ck__lost_and_found(struct ck *c, fs_ino *dir);
 int ck__adopt(struct ck *c, fs_ino ino, uint64_t version); /* a name in lost+found */
 int ck__fix_no_reap(struct ck *c, fs_ino ino);
 int ck__fix_beyond(struct ck *c, const struct ck_suspect *s, const struct fs_inode *rec);

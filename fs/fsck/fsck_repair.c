@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "fs/fsck/fsck.h"
+#include "fs/volume.h"
 
 #define LOST_NAME_MAX 40u
 #define LOST_NAMES    100u /* tried for one inode */
@@ -222,10 +223,10 @@ out_op:
 
 static const struct fs_cred root_cred = {.uid = 0, .gid = 0, .umask = 077};
 
-int ck__lost_and_found(struct ck *c, fs_ino *dir)
+static int lost_and_found(struct ck *c, fs_ino top, fs_ino *dir)
 {
 	struct fs_make q = {.cred = &root_cred,
-			    .parent = FS_ROOT_INO,
+			    .parent = top,
 			    .name = slice_str("lost+found"),
 			    .mode = S_IFDIR | 0700,
 			    .lenient = true};
@@ -235,7 +236,7 @@ int ck__lost_and_found(struct ck *c, fs_ino *dir)
 
 	if (err != ERR_EXISTS)
 		return err;
-	err = fs_lookup(c->fs, FS_ROOT_INO, q.name, &a);
+	err = fs_lookup(c->fs, top, q.name, &a);
 	*dir = a.ino;
 	return err ? err : S_ISDIR(a.mode) ? 0 : ERR_NOT_DIR;
 }
@@ -287,11 +288,11 @@ static int add_adoption(struct fs_op *op, fs_ino dir, fs_ino ino, uint64_t versi
 	return 0;
 }
 
-int ck__adopt(struct ck *c, fs_ino ino, uint64_t version)
+static int adopt_below(struct ck *c, fs_ino top, fs_ino ino, uint64_t version)
 {
 	struct fs_op op;
 	fs_ino dir;
-	int err = ck__lost_and_found(c, &dir);
+	int err = lost_and_found(c, top, &dir);
 
 	if (err)
 		return err;
@@ -302,6 +303,36 @@ int ck__adopt(struct ck *c, fs_ino ino, uint64_t version)
 	fs__op_end(&op);
 	fs__hint_inode_drop(c->fs, ino);
 	return err;
+}
+
+/* ERR_NO_DATA: @ino has no volume whose root could take it. */
+static int adopt_in_volume(struct ck *c, fs_ino ino, uint64_t version)
+{
+	struct kv_volume v = {0};
+	struct fs_inode rec;
+	int err = 0;
+
+	if (volume_of(ino) && c->fs->b.client)
+		err = kv_volume_get(c->fs->b.client, volume_of(ino), &v);
+	if (err || !v.root)
+		return err ? err : ERR_NO_DATA;
+	err = fs__inode_get(c->fs, v.root, &rec);
+	if (err == ERR_STALE || err == ERR_CORRUPT)
+		return ERR_NO_DATA;
+	if (err)
+		return err;
+	if (rec.type != FS_T_DIR || rec.nlink == 0 || fs__order_walk(c->fs, ino, v.root) == ERR_INVAL)
+		return ERR_NO_DATA;
+	err = adopt_below(c, v.root, ino, version);
+	return err == ERR_QUOTA || err == ERR_NOT_DIR ? ERR_NO_DATA : err;
+}
+
+/* Elsewhere it would still count for its volume, and that volume's tenants could read it. */
+int ck__adopt(struct ck *c, fs_ino ino, uint64_t version)
+{
+	int err = adopt_in_volume(c, ino, version);
+
+	return err == ERR_NO_DATA ? adopt_below(c, FS_ROOT_INO, ino, version) : err;
 }
 
 int ck__fix_links(struct ck *c, const struct ck_suspect *s)

@@ -140,6 +140,19 @@ test_damage_is_mended_while_others_work() {
 	umount "$MNT2"
 	rm -rf "$MNT/work" "$MNT/w1" "$MNT/w2"
 }
+test_lost_files_stay_in_their_volume() {
+	store
+	"$PAXFS" volume create volume
+	"$PAXFS" volume create stuck
+	mkdir "$MNT/volume/dir"
+	echo kept | tee "$MNT"/volume/{file,dir/below} "$MNT"/stuck/{file,lost+found}
+	for path in volume/{file,dir} stuck/file; do damage no-name "/$path"; done
+	expect 1 "$PAXFS" fsck --repair
+	[ "$(grep -rl kept "$MNT/volume/lost+found" | wc -l)" = 2 ]
+	"$PAXFS" fsck -o json | jq -e '.problems == 0 and .foreign == 1'
+	grep -rl kept "$MNT/lost+found" | xargs rm
+	rm -r "$MNT"/{volume,stuck}
+}
 test_the_counter_of_numbers() {
 	store
 	damage counter

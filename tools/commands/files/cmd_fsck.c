@@ -282,7 +282,7 @@ int cmd_fsck(int argc, char **argv)
 	const struct cli_option options[] = {
 		{"-R, --repair",
 		 "repair what can be repaired; files that have lost their\n"
-		 "name appear in /lost+found",
+		 "name appear in /lost+found, or in that of their volume",
 		 .set = &a.repair},
 		{"--memory SIZE",
 		 "limit of memory (default 1G); a larger file system\n"

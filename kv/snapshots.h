@@ -79,6 +79,8 @@ struct kv_snaps {
 
 /* Sets `published` as kv_site_shows says. */
 int kv_snaps_list(struct kv_client *c, struct kv_snaps *out, struct msg *m);
+/* For a tenant, which may not read the site's record: as if the store had no mirror. */
+int kv_snaps_list_confined(struct kv_client *c, struct kv_snaps *out, struct msg *m);
 void kv_snaps_release(struct kv_snaps *s);
 /* Asks each group. `bytes` becomes what this snapshot has of data that was replaced or deleted before
  * the next one, counted once for all replicas. Older snapshots may share it. `loose_bytes` belong to

@@ -74,7 +74,8 @@ static int begin_steps(struct mount *mt)
 {
 	if (mt->cfg->options->subdir)
 		return msg_set(mt->msg, ERR_READ_ONLY,
-			       "the store is a standby: option subdir needs option snapshot there");
+			       "the store is a standby: %s needs option snapshot there",
+			       mt->cfg->options->volume.root ? "a confined key" : "option subdir");
 	mt->top = mt->calls->busy.root = FS_ROOT_INO;
 	mt->views->generation = (uint32_t)fs_fingerprint(mt->fs, mt->top);
 	return 0;

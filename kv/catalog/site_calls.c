@@ -412,5 +412,10 @@ int kv_site_copy_meta(struct kv_client *source, struct kv_client *standby, uint6
 {
 	int err = raise_counter(standby, counter);
 
-	return kv__site_explain(m, err ? err : copy_volumes(source, standby));
+	if (!err)
+		err = copy_volumes(source, standby);
+	if (err == ERR_EXISTS)
+		return msg_set(m, err, "a credential of this store names a volume whose id the source "
+				       "has given to another one: revoke it; see `paxfs access ls`");
+	return kv__site_explain(m, err);
 }

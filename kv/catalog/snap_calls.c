@@ -81,6 +81,13 @@ int kv_snaps_list(struct kv_client *c, struct kv_snaps *out, struct msg *m)
 	return 0;
 }
 
+int kv_snaps_list_confined(struct kv_client *c, struct kv_snaps *out, struct msg *m)
+{
+	struct snap_head head;
+
+	return kv__snap_explain(m, kv__snaps_read(c, kv__deadline(c), out, &head, NULL), "");
+}
+
 int kv_snaps_measure(struct kv_client *c, struct kv_snaps *l, struct msg *m)
 {
 	struct snap_survey s = {0};

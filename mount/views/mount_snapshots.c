@@ -147,7 +147,8 @@ static int read_catalog(struct mount *mt)
 		uint64_t was = all->version;
 		struct step_key *keys;
 
-		err = kv_snaps_list(mt->client, &list, &m);
+		err = mt->cfg->options->volume.root ? kv_snaps_list_confined(mt->client, &list, &m)
+						    : kv_snaps_list(mt->client, &list, &m);
 		if (err)
 			return err;
 		keys = mem_must_alloc((list.count + 1) * sizeof(*keys));

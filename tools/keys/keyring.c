@@ -394,6 +394,9 @@ bool keyring_explain(const struct keyring *k, struct msg *m)
 		msg_set(m, 0, "the node at %s does not know your key, and finds no leader of group 0 "
 			"to ask: try again, or use a node's key (PAXFS_KEY_FILE=DATA/key)",
 			t->trouble_at);
+	else if (t->trouble == KV_TROUBLE_ROLE && t->who.pass.tenancy.count)
+		msg_set(m, 0, "your key is confined to %s, and this needs more of the store",
+			kv_tenancy_text(&t->who.pass.tenancy, (char[KV_TENANCY_SIZE]){0}));
 	else if (t->trouble == KV_TROUBLE_ROLE && t->who.pass.number)
 		msg_set(m, 0,
 			"your key has the role %s, which may not do this: ask an admin (`paxfs "

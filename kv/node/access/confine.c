@@ -49,13 +49,33 @@ static bool is_meta(const char *name, struct slice key, struct slice to)
 	return yes;
 }
 
+/* The records of a mirror lie between these, and its cursor is a key of any volume. */
+static bool is_catalog(struct slice key, struct slice to)
+{
+	struct buf from = BUF_INIT, end = BUF_INIT;
+	bool yes;
+
+	kv_meta_key(&from, KV_KEY_SNAPSHOTS ".");
+	kv_meta_key(&end, KV_KEY_SNAPSHOTS "0");
+	buf_must(&from);
+	buf_must(&end);
+	if (to.len == 0 && slice_eq(key, slice_of(from.data, from.len - 1)))
+		yes = true;
+	else
+		yes = slice_cmp(buf_slice(&from), key) <= 0 && slice_cmp(key, buf_slice(&end)) < 0 &&
+		      slice_cmp(to, buf_slice(&end)) <= 0;
+	buf_release(&from);
+	buf_release(&end);
+	return yes || is_meta(KV_KEY_SNAPSHOTS "+", key, to);
+}
+
 static bool may_read(const struct kv_tenancy *t, struct slice key, struct slice to)
 {
 	static const uint8_t system[TXN_KEY_HEAD] = {[NUMBER_END - 1] = 1, FS_KIND_SYSTEM};
 
 	return is_own(t, key, to) || is_within(slice_of(system, sizeof(system)), key, to) ||
-	       is_meta(KV_KEY_SESSION, key, to) || is_meta(KV_KEY_SNAPSHOTS, key, to) ||
-	       is_meta(KV_KEY_INODES, key, to);
+	       is_meta(KV_KEY_SESSION, key, to) || is_meta(KV_KEY_INODES, key, to) ||
+	       is_catalog(key, to);
 }
 
 /* ---- parts ---- */

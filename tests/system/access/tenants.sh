@@ -150,6 +150,10 @@ test_commands_do_not_get_out() {
 		# shellcheck disable=SC2086 # words
 		exits 1 'confined to /sites/shop' as shop px $command
 	done
+	unmount_quietly "$MNT2"
+	exits 1 'confined to /sites/shop, and this needs more' as shop px mount "$EP" "$MNT2" -o subdir=/sites/shop/..
+	exits 1 'confined to /sites/shop, and this needs more' as shop px mirror
+	[ "$(refusals)" -gt 0 ]
 	exits 1 'needs the role mirror' as shop px backup "$T/archive"
 	as shop px status
 }

@@ -293,6 +293,45 @@ static void the_id_of_a_volume_returns_after_its_last_snapshot(void)
 	tell(volume_ids);
 }
 
+static unsigned refusals;
+
+/* As meta's leader answers when a credential names the id. */
+static int refuse_records(struct kv_transport *t, const char *address, uint8_t type,
+			  const struct slice *parts, unsigned count, uint64_t deadline_ns,
+			  struct buf *reply)
+{
+	struct buf body = BUF_INIT;
+
+	if (type != KV_EXEC || refusals == 0)
+		return call(t, address, type, parts, count, deadline_ns, reply);
+	refusals--;
+	tsm_reply_encode_error(&body, ERR_EXISTS);
+	buf_reset(reply);
+	kv_envelope_encode(reply, 0, 0, k.layout.version, buf_slice(&body));
+	buf_release(&body);
+	return 0;
+}
+
+static void granted_ids(void)
+{
+	uint64_t root = 3;
+
+	for (struct group *g = groups; g < groups + GROUPS; g++) {
+		txn_mem_set_owner(g->mem, owns_by_layout, g);
+		tsm_count_volumes(g->tsm, true);
+	}
+	CHECK_OK(fiber_sleep(NS_PER_S));
+	refusals = 2;
+	transport.call = refuse_records;
+	CHECK_OK(kv_volume_add(k.client, (struct volume_size){0}, &root));
+	CHECK_U64_EQ(root, (uint64_t)(VOLUME_FIRST + 2) << VOLUME_SHIFT | 3);
+}
+
+static void a_new_volume_skips_the_ids_of_credentials(void)
+{
+	tell(granted_ids);
+}
+
 static void drop_after_a_birth(void)
 {
 	CHECK_OK(create("a"));
@@ -320,6 +359,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(the_schedule_takes_and_expires_only_its_own),
 	CHECK_TEST(a_failed_schedule_expires_nothing_and_tries_again),
 	CHECK_TEST(the_id_of_a_volume_returns_after_its_last_snapshot),
+	CHECK_TEST(a_new_volume_skips_the_ids_of_credentials),
 	CHECK_TEST(a_drop_reaches_a_group_that_the_layout_lacks),
 };
 

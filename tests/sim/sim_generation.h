@@ -30,7 +30,8 @@
 	X(FULL_PAGES, "segments that hold a full page of a moving shard")                         \
 	X(FORKED_MAP, "a shard that moves in only one history of a fork")                      \
 	X(NEAR, "version 3 of the file system; records that are synced beside their cells")         \
-	X(TRACKERS, "subscribers with trackers")
+	X(TRACKERS, "subscribers with trackers")                                                   \
+	X(TENANT, "the load of a hostile tenant")
 
 enum sim_generation {
 	SIM_GEN_NONE,

@@ -79,8 +79,8 @@ static void usage(FILE *f)
 	      "      --marks        prints the coverage marks that each seed reaches\n"
 	      "      --twice        runs each seed twice, and compares\n"
 	      "      --calm         no faults, a light load: for measuring speed\n"
-	      "      --load KIND    kv, fs, both, views, close, fsync, volumes, guarded, trackers\n"
-	      "                     (default: drawn);\n"
+	      "      --load KIND    kv, fs, both, views, close, fsync, volumes, guarded, trackers,\n"
+	      "                     tenant (default: drawn);\n"
 	      "                     leases: their load and faults only\n"
 	      "      --members HOW  fixed, or changing by operators (default: every fourth seed)\n"
 	      "                     rescued: a disaster follows (default: every tenth seed)\n"
@@ -144,9 +144,11 @@ static enum sim_load load_kind(const char *text)
 		return SIM_LOAD_GUARDED;
 	if (strcmp(text, "trackers") == 0)
 		return SIM_LOAD_TRACKERS;
+	if (strcmp(text, "tenant") == 0)
+		return SIM_LOAD_TENANT;
 	fprintf(stderr,
-		"paxfs-sim: --load: kv, fs, both, views, close, fsync, volumes, guarded, trackers "
-		"or leases, not %s\n",
+		"paxfs-sim: --load: kv, fs, both, views, close, fsync, volumes, guarded, trackers, "
+		"tenant or leases, not %s\n",
 		text);
 	exit(2);
 }

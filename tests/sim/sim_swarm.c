@@ -24,6 +24,7 @@
 #include "tests/sim/workloads/sim_shards.h"
 #include "tests/sim/workloads/sim_snaps.h"
 #include "tests/sim/workloads/sim_guarded.h"
+#include "tests/sim/workloads/sim_tenant.h"
 #include "tests/sim/workloads/sim_trackers.h"
 #include "tests/sim/workloads/sim_volumes.h"
 #include "tests/sim/world/sim_disk.h"
@@ -102,6 +103,8 @@ static enum sim_load draw_kind(uint64_t seed, const struct sim_swarm_options *o)
 		return SIM_LOAD_GUARDED;
 	if (sim_draws(SIM_GEN_TRACKERS) && seed % 19 == 2 && !o->attack && !o->has_door && !o->has_disks)
 		return SIM_LOAD_TRACKERS;
+	if (sim_draws(SIM_GEN_TENANT) && seed % 29 == 6 && !o->attack && !o->has_door && !o->has_disks)
+		return SIM_LOAD_TENANT;
 	if (sim_draws(SIM_GEN_VIEWS) && !o->attack && (h >> 42) % 5 == 0)
 		return SIM_LOAD_VIEWS;
 	if (sim_draws(SIM_GEN_CLOSE) && !o->attack && (h >> 42) % 5 == 1)
@@ -213,10 +216,12 @@ static void draw_fsync(struct sim_cluster_config *c, struct sim_fs_config *f,
 /* Tenants and the evictor need the admin role, and these loads need free space. */
 static void draw_volumes(enum sim_load kind, struct sim_cluster_config *c, struct sim_fs_config *f)
 {
-	if (kind != SIM_LOAD_VOLUMES && kind != SIM_LOAD_GUARDED && kind != SIM_LOAD_TRACKERS)
+	if (kind != SIM_LOAD_VOLUMES && kind != SIM_LOAD_GUARDED && kind != SIM_LOAD_TRACKERS &&
+	    kind != SIM_LOAD_TENANT)
 		return;
 	c->volumes = kind == SIM_LOAD_VOLUMES;
-	c->door = SIM_DOOR_OPEN;
+	c->door = kind == SIM_LOAD_TENANT ? SIM_DOOR_CLOSED : SIM_DOOR_OPEN;
+	c->leases |= kind == SIM_LOAD_TENANT;
 	c->disks = c->disks == SIM_DISKS_SMALL ? SIM_DISKS_HUGE : c->disks;
 	c->level = KV_LEVEL;
 	c->old_ppm = c->level_1_ppm = c->level_2_ppm = c->old_store = 0;
@@ -405,7 +410,7 @@ static bool is_finished(void)
 {
 	return sim_load_finished() && sim_fs_finished() && sim_filler_finished() &&
 	       sim_blocks_finished() && sim_volumes_finished() && sim_guarded_finished() &&
-	       sim_trackers_finished();
+	       sim_trackers_finished() && sim_tenant_finished();
 }
 
 static uint64_t oldest_ns(void)
@@ -445,6 +450,7 @@ static void heal(void)
 	sim_volumes_finish();
 	sim_guarded_finish();
 	sim_trackers_finish();
+	sim_tenant_finish();
 	sim_space_heal(sim_snaps_are_enabled());
 	owed = OWED_MAX_NS;
 	if (!sim_run_until(is_finished, owed) && /* a mount may learn only now that it was cut off */
@@ -552,7 +558,8 @@ static void choose_age(uint64_t seed, const struct sim_swarm_options *o, struct 
 /* The nodes run today's program, but nobody has finished the upgrade. */
 static bool stays_a_level_behind(uint64_t seed, enum sim_load kind)
 {
-	return sim_draws(SIM_GEN_MIXED) && seed % 13 == 5 && kind != SIM_LOAD_VOLUMES;
+	return sim_draws(SIM_GEN_MIXED) && seed % 13 == 5 && kind != SIM_LOAD_VOLUMES &&
+	       kind != SIM_LOAD_TENANT;
 }
 
 static void favour_patches(struct sim_cluster_config *c)
@@ -579,6 +586,8 @@ static void start_loads(enum sim_load kind, const struct sim_load_config *load,
 	sim_volumes_start();
 	if (kind == SIM_LOAD_GUARDED)
 		sim_guarded_start();
+	if (kind == SIM_LOAD_TENANT)
+		sim_tenant_start();
 	if (!sim_run_until(sim_fs_ready, READY_MAX_NS))
 		sim_violation("the first directories could not be made");
 	if (kind == SIM_LOAD_TRACKERS || has_subscriber(kind, fs))

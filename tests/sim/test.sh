@@ -114,4 +114,6 @@ done
 run --generation 1 --attack crowd --seed 1 --seconds 8
 echo "trackers"
 batch 10 --load trackers --seconds 10
+echo "a hostile tenant"
+batch 10 --load tenant --seconds 10
 finish

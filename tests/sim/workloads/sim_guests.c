@@ -9,6 +9,7 @@
 #include "kv/roster/access_call.h"
 #include "kv/session.h"
 #include "tests/sim/workloads/sim_door.h"
+#include "tests/sim/workloads/sim_tenant.h"
 
 #define CALL_NS	 (300 * NS_PER_MS)
 #define PAUSE_NS (200 * NS_PER_MS) /* at most, between two calls */
@@ -110,6 +111,7 @@ SIM_WRAP(int, net_send,
 	int err = __real_net_send(c, type, flags, id, parts, n);
 	struct kv_envelope e;
 
+	sim_tenant_on_send(c, type, parts, n);
 	if (err || !ban_count || !is_banned(c))
 		return err;
 	if (n != 1 || kv_envelope_decode(parts[0], &e) != 0 || !is_refusal(c, type, &e))

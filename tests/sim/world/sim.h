@@ -236,6 +236,8 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(GUEST, "sessions of guests")                                                             \
 	X(REVOKE, "passes revoked")                                                                \
 	X(BANNED, "calls refused after confirmation")                                              \
+	X(TENANT_SERVED, "calls of a tenant with its own data")                                    \
+	X(TENANT_REFUSED, "calls of a tenant refused")                                             \
 	X(EVENT, "events of trackers")                                                             \
 	X(EVENT_RENAMED, "renames among them")                                                     \
 	X(EVENT_EXCHANGED, "exchanges among them")                                                 \

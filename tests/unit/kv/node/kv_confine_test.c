@@ -175,6 +175,7 @@ static void each_type_of_frame_has_its_rule(void)
 	}
 	for (size_t i = 0; i < COUNT(calls); i++)
 		buf_release(&calls[i]);
+	expect_read(none, true, "a probe");
 }
 
 /* ---- keys and ranges ---- */
@@ -214,10 +215,17 @@ static const struct span {
 	{false, .key = B(META "session")},
 	{false, .key = B(META "volumes")},
 	{false, .key = B(META "map")},
+	{true, .key = B(META "snapshots+")},
+	{false, .key = B(META "snapshots,")}, /* the site's record */
+	{false, .key = B(META "snapshots-follower")},
+	{false, .key = B(META "snapshots0")},
 
 	{true, B(TOP "F"), B(TOP "G")},
 	{true, B(META "session/"), B(META "session0")},
-	{true, B(META "snapshots/"), B(META "snapshots0")},
+	{true, B(META "snapshots."), B(META "snapshots0")},
+	{false, B(META "snapshots"), B(META "snapshots0")},
+	{false, B(META "snapshots+"), B(META "snapshots-")},
+	{false, B(META "snapshots/"), B(META "volumes0")},
 	{false, B(TOP "F"), B(TOP "H")},
 	{false, B(TOP "F"), B(TOP "G\1")},
 	{false, B(TOP "F"), B("\0\0\0\0\0\0\0\0\0\2G")},

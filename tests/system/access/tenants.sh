@@ -21,7 +21,7 @@ refusals() { px status -o json | jq '[.nodes[].refused | .role + .session] | add
 same_tree() { diff -r --no-dereference "$1" "$2"; }
 
 test_start() {
-	for node in 1 2 3; do serve $node --id $node; done
+	for node in 1 2 3; do serve $node --id $node --metrics 127.0.0.1:$((9400 + node)); done
 	px create -e "$EP" --groups 4
 	px mount "$EP" "$MNT"
 	px volume create --parents /sites/shop --quota 1G
@@ -113,12 +113,14 @@ test_it_finds_the_next_leader() {
 	[ "$(refusals)" = 0 ]
 }
 
+console_shows() { curl -sf --noproxy '*' http://127.0.0.1:9401/state.json | grep -F "\"confined_to\":\"$1\""; }
 test_operators_see_the_volumes() {
 	mount_as both subdir=/docs
 	px access ls | grep -A 1 '^both  *read-only mount' | grep -x '  in /sites/shop, /docs'
 	px access ls -o json | jq -e '.passes[] | select(.name == "both") | .volumes == ["/sites/shop", "/docs"]'
 	px clients | grep -x '  confined to /sites/shop, /docs'
 	holds clients 'any(.pass == "both" and .volumes == ["/sites/shop", "/docs"])'
+	until_true 30 console_shows /sites/shop,/docs
 	px access grant mount laptop --volume /docs --read-only | PAXFS_KEY_DIR=$T/laptop px access use | grep 'volumes  */docs'
 	[ "$(refusals)" = 0 ]
 }

@@ -53,7 +53,7 @@ static int tell(int node, uint64_t conn, uint64_t instance)
 	digest.instance = instance;
 	digest.uptime_ns = now_ns += NS_PER_MS;
 	digest_encode(&b, &digest);
-	err = nodes[node].cfg.digests->take(nodes[node].cfg.digests, conn, pass, buf_slice(&b));
+	err = nodes[node].cfg.digests->take(nodes[node].cfg.digests, conn, pass, "", buf_slice(&b));
 	buf_release(&b);
 	return err;
 }

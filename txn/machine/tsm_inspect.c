@@ -128,5 +128,7 @@ struct tsm_reach tsm_read_reach(struct slice body)
 
 	dec_init(&d, body);
 	r = reach_of(body, &d);
-	return d.err ? (struct tsm_reach){.kind = TSM_REACH_STORE} : r;
+	if (d.err)
+		r.kind = TSM_REACH_STORE;
+	return r;
 }

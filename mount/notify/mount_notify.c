@@ -16,7 +16,6 @@
 
 #define LISTING_NS (30 * NS_PER_S) /* a new mount waits so long for the first listing */
 #define RETRY_NS   NS_PER_S
-#define OPEN_FOR_EXEC 040 /* __FMODE_EXEC, among the flags of an OPEN */
 
 /* ---- what the tracker says ---- */
 
@@ -196,16 +195,9 @@ void mount__notify_stop(struct mount *mt)
 
 /* ---- for the rest of the mount ---- */
 
-/* The kernel looks for writers of an executable after its OPEN, and then gives ETXTBSY. */
-static bool disturbs_open(const struct replay_call *c, fs_ino ino, int flags)
+void mount__notify_before_open(struct mount *mt, fs_ino ino)
 {
-	return c && (c->resized == ino ||
-		     (c->verb == REPLAY_CLOSE && c->names[0].node == ino && flags & OPEN_FOR_EXEC));
-}
-
-void mount__notify_before_open(struct mount *mt, fs_ino ino, int flags)
-{
-	while (mt->notify && !mount__view() && disturbs_open(mt->notify->call, ino, flags))
+	while (mt->notify && !mount__view() && mt->notify->call && mt->notify->call->resized == ino)
 		fiber_cond_wait_uninterruptible(&mt->notify->progress);
 }
 

@@ -17,8 +17,8 @@ fs_ino mount__notify_full(const struct mount *mt); /* the top of a tree beyond t
 
 /* Right before LOOKUP tells the kernel that the name leads to @ino, or with 0 to nothing. */
 void mount__notify_found(struct mount *mt, struct mount_name at, fs_ino ino);
-/* Right before mount__pages_open: waits until no replay can disturb an OPEN with these @flags. */
-void mount__notify_before_open(struct mount *mt, fs_ino ino, int flags);
+/* Right before mount__pages_open: waits until no replay can give the kernel an old size of @ino. */
+void mount__notify_before_open(struct mount *mt, fs_ino ino);
 
 /* ---- mount_pretend.c ---- */
 

@@ -108,14 +108,6 @@ static void want_attr(struct replay_call *c, uint64_t node)
 		c->attrs[c->attr_count++].ino = node;
 }
 
-/* While a file is open for writing, execve gives ETXTBSY. One that has yet to open it waits. */
-static bool may_be_running(struct mount *mt, const struct replay_call *c)
-{
-	const struct fs_attr *file = &c->attrs[c->attr_count - 1];
-
-	return file->mode & (S_IXUSR | S_IXGRP | S_IXOTH) && mount__pages_of(mt, file->ino);
-}
-
 /* EAGAIN: its plan has become wrong. */
 static int call(struct replay *r, struct replay_call *c)
 {
@@ -139,8 +131,8 @@ static int call(struct replay *r, struct replay_call *c)
 		return errnum;
 	if (n->mount->stopping) /* nobody would answer */
 		return after_read(r, ERR_INTERRUPTED);
-	if (c->verb == REPLAY_CLOSE && may_be_running(n->mount, c))
-		return IN_USE;
+	if (c->verb == REPLAY_CLOSE && c->attrs[c->attr_count - 1].mode & (S_IXUSR | S_IXGRP | S_IXOTH))
+		return IN_USE; /* while a file is open for writing, execve gives ETXTBSY */
 	c->old_ns = now_ns(n) + (FRESH_NS << r->tries);
 	n->call = c;
 	replayer_run(n->replayer, c);

@@ -62,7 +62,7 @@ like_a_local_disk() { # like_a_local_disk WRITER_OPTIONS [SUBSCRIBER_OPTIONS]
 	step 'mv ../outside/in .'
 	step 'mv ../outside/guest .'
 	step 'mv in ../outside/'
-	step 'cp /bin/true program'
+	step 'cp --no-preserve=mode /bin/true program'
 	step 'rm -r guest'
 	step 'rm far3/other pipe current program'
 	step 'rmdir far2/moved'
@@ -240,7 +240,7 @@ test_execve_never_fails() {
 	cp /bin/readlink "$W/program"
 	listen events "$S"
 	helper bash -c "while :; do : >>'$W/program'; done"
-	until_true 20 grep -q 'CLOSE_WRITE,CLOSE ./program' "$T/events"
+	until_true 20 grep -q 'ATTRIB ./program' "$T/events"
 	for i in $(seq 500); do
 		[ "$("$S/program" /proc/self/exe)" = "$S/program" ]
 	done

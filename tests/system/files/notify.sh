@@ -62,7 +62,7 @@ like_a_local_disk() { # like_a_local_disk WRITER_OPTIONS [SUBSCRIBER_OPTIONS]
 	step 'mv ../outside/in .'
 	step 'mv ../outside/guest .'
 	step 'mv in ../outside/'
-	step 'cp --no-preserve=mode /bin/true program'
+	step 'cat /bin/true >program'
 	step 'rm -r guest'
 	step 'rm far3/other pipe current program'
 	step 'rmdir far2/moved'

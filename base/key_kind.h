@@ -24,6 +24,10 @@
 /* The rest of a key of FS_KIND_REAP. */
 enum fs_reap_what { FS_REAP_INODE = 1, FS_REAP_DATA = 2, FS_REAP_STAGED = 3 };
 
+/* As the cleaner in a tenant's record of FS_KIND_MOUNT. No session has this id, and no mount gives
+ * work to one that has a cleaner. */
+#define FS_CLEANER_OF_TENANT UINT64_MAX
+
 static inline uint8_t key_kind(struct slice key) /* 0: it is too short */
 {
 	return key.len > KEY_KIND_AT ? key.p[KEY_KIND_AT] : 0;

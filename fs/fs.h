@@ -115,7 +115,7 @@ enum fs_flush_event {
 };
 typedef void fs_flush_fn(void *ctx, fs_ino ino, enum fs_flush_event event, int err);
 
-struct fs_confinement { /* the only volume that the credential may read; zeros: there is none */
+struct fs_confinement { /* the only volume that the credential may use; zeros: there is none */
 	fs_ino root;
 	const char *path; /* borrowed; "/a/b", as the credential names it */
 };

@@ -710,6 +710,12 @@ int fs__walk_on(struct fs_walk *w);
 int fs__walk_follow(struct fs_walk *w, fs_ino link);
 void fs__walk_end(struct fs_walk *w); /* also after a failed begin */
 
+/* False: the nodes would refuse this credential a request for that inode or data id. */
+static inline bool fs__may_reach(const struct fs *fs, uint64_t number)
+{
+	return !fs->o.volume.root || volume_of(number) == volume_of(fs->o.volume.root);
+}
+
 #define FS_READ_ONLY_CHECK(fs)                                                                     \
 	((fs)->o.read_only ? ERR_READ_ONLY : 0)
 

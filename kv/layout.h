@@ -80,6 +80,8 @@ void kv_meta_key(struct buf *out, const char *name);
 #define KV_KEY_CLIENTS	   "clients"	    /* u64 little-endian: last client id issued */
 #define KV_KEY_INODES	   "inodes"	    /* u64 little-endian: last inode number reserved */
 #define KV_KEY_RENAME	   "rename-order"   /* bumped by every move of a directory */
+#define KV_KEY_LOCK_WAIT   "lock-wait/"	    /* + session, owner, ticket: fs/lock/lock_cycle.c */
+#define KV_KEY_EXCLUSIVE   "exclusive/"	    /* + hash, directory: fs/fence/fs_exclusive.c */
 #define KV_KEY_SNAPSHOTS   "snapshots"	    /* and + '/' + name: kv/catalog/snap_catalog.c */
 #define KV_KEY_SESSION	   "session/"	    /* + be64 client id: see kv/session */
 

@@ -25,6 +25,20 @@ struct kv_volumes {			 /* large: not for a fiber's stack */
 	uint64_t version;		 /* of the catalog; 0: the store has never had a volume */
 };
 
+enum kv_janitor_duty {
+	KV_JANITOR_STAYS,
+	KV_JANITOR_FINISHES, /* no tenant may write any more: it cleans up after the last one */
+	KV_JANITOR_LEAVES,	  /* the node is no longer the controller */
+};
+
+struct kv_janitor { /* between the controller and its fiber that stands in for a trusted mount */
+	struct kv_client *client; /* with a session */
+	struct env *env;
+	struct fiber_sched *fibers;
+	enum kv_janitor_duty (*duty)(void *node);
+	void *node;
+};
+
 struct kv_deleted { /* between the controller and its fiber that weighs deleted files */
 	struct kv_client *client;
 	struct env *env;

@@ -17,6 +17,7 @@
 #define CLAIM_FULL_NS	  (5 * NS_PER_S)    /* a batch without space is repeated so long */
 #define CLAIM_BATCH_BYTES (WRITE_SIZE_MAX + WRITE_SIZE_MAX / 4)
 #define CLAIM_QUEUE_BYTES (256ull * 1024) /* may wait, beside the throughput of a second */
+#define CLAIM_ROOT_FIELDS 4u /* mutations with which a tenant writes its volume's root */
 #define CLAIM_BATCH_CUTS  4u /* transactions with unknown ranges: groups read what they delete */
 #define CLAIM_TINY_SIZE	  (4ull * BLOCK_SIZE) /* the range of such a file does not count there */
 #define CLAIM_REPAID	  4u /* changes that are worth a claim */

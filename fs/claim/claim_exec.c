@@ -271,6 +271,8 @@ void fs__claims_open(struct fs *fs)
 					  .few_claims = 8,
 					  .place_inodes = 256,
 					  .late_orphans = 1024};
+	if (fs->o.volume.root)
+		c->limits.batch_items -= CLAIM_ROOT_FIELDS - 1;
 	c->store = fs->b.executor;
 	c->fs = fs;
 	c->overlay = claim__overlay_new(c);

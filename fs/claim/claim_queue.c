@@ -89,12 +89,27 @@ static void leave_batch(struct claim_queue *q, struct txn_entry *e)
 	e->busy = false;
 }
 
+/* A tenant may not write the version, type, data id, parent and name hash of its volume's root. */
+static void add_root(struct txn_mini *m, const struct txn_entry *e)
+{
+	static const struct txn_field fields[CLAIM_ROOT_FIELDS] = {{.offset = 2, .width = 4},
+								   {.offset = 8, .width = 64},
+								   {.offset = 80, .width = 16},
+								   {.offset = 112, .width = 16}};
+
+	CHECK(e->value.len >= FS_INODE_SIZE);
+	for (const struct txn_field *f = fields; f < fields + CLAIM_ROOT_FIELDS; f++)
+		txn_set(m, e->key, *f, slice_of(e->value.p + f->offset, f->width));
+}
+
 static void add_value(struct fs_claims *c, const struct txn_entry *e)
 {
 	struct txn_mini *m = &c->queue.open->m;
 	uint32_t len = e->changed_to - e->changed_from;
 
-	if (len < e->value.len && len <= c->limits.patch_bytes)
+	if (claim__kind_of(e->key) == FS_KIND_INODE && be64_get(e->key.p + 2) == c->fs->o.volume.root)
+		add_root(m, e);
+	else if (len < e->value.len && len <= c->limits.patch_bytes)
 		txn_patch(m, e->key, e->changed_from, slice_of(e->value.p + e->changed_from, len));
 	else
 		txn_put(m, e->key, e->value);

@@ -10,7 +10,6 @@
 #include "kv/session.h"
 #include "kv/succession.h"
 
-#define OWNER_PREFIX  "exclusive/"
 #define OWNER_SIZE    16u
 #define RETRY_NS      (250 * NS_PER_MS)
 #define SWEEP_RECORDS 8u
@@ -24,7 +23,7 @@ struct owner { /* all zero: there is no record */
 /* The hash gives each sweep other neighbours. */
 static void owner_key(const struct fs *fs, fs_ino dir, struct fs_key *k)
 {
-	fs__meta_key(k, OWNER_PREFIX);
+	fs__meta_key(k, KV_KEY_EXCLUSIVE);
 	fs__key_u64(k, fs_fingerprint(fs, dir));
 	fs__key_u64(k, dir);
 }
@@ -102,7 +101,7 @@ static void sweep(struct fs *fs, struct fs_task *t)
 	struct fs_op op;
 	uint32_t count;
 
-	fs__meta_key(&k, OWNER_PREFIX);
+	fs__meta_key(&k, KV_KEY_EXCLUSIVE);
 	fs__key_after(&end, &k);
 	owner_key(fs, fs->exclusive.own.dir, &k);
 	fs__op_begin(&op, fs);
@@ -165,7 +164,8 @@ int fs_exclusive_take(struct fs *fs, struct fs_exclusive *x, uint64_t wait_ns, s
 	m->text[0] = '\0';
 	fs_exclusive_inherit(fs, x);
 	fs__exclusive_renew(fs);
-	(void)fs__background(fs, sweep, 0);
+	if (!fs->o.volume.root)
+		(void)fs__background(fs, sweep, 0);
 	return 0;
 }
 

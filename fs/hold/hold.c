@@ -234,6 +234,8 @@ static int join_once(struct fs_op *op, uint64_t session, struct fs_queue *q)
 	else
 		txn_add(&op->m, fs__key_slice(&queue), FS_F_CHANGES, 1, false);
 	rec = (struct fs_mount_rec){.cursor = q->head};
+	if (op->fs->o.volume.root)
+		rec.cleaner = FS_CLEANER_OF_TENANT;
 	fs__mount_encode(b, &rec);
 	fs__key_mount(&mount, session);
 	txn_put_always(&op->m, fs__key_slice(&mount), slice_of(b, sizeof(b)));

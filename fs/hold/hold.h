@@ -151,7 +151,7 @@ int hold__mounts_alive(struct fs *fs, struct hold_mounts *m);
  * cleared up after: mounts of version 0.1.0 may write an H later than that, and nobody deletes it. */
 int hold__forget_strays(struct fs *fs, struct hold_list *sessions);
 int hold__queue_read(struct fs *fs, struct fs_queue *q); /* zeros: there is none */
-/* A mount that may be given work; 0: there is none. */
+/* A mount that may be given work; 0: no other lives. ERR_BUSY: only tenants do. */
 int hold__heir(struct fs *fs, uint64_t *session);
 void hold__mounts_release(struct hold_mounts *m);
 void hold__look_for_dead(struct fs *fs);

@@ -184,6 +184,9 @@ int hold__heir(struct fs *fs, uint64_t *session)
 		err = hold__mounts_alive(fs, &m);
 	o = err ? NULL : choose(fs, &m);
 	*session = o ? o->session : 0;
+	for (uint32_t i = 0; !err && !o && i < m.count; i++)
+		if (m.v[i].alive && m.v[i].rec.cleaner == FS_CLEANER_OF_TENANT)
+			err = ERR_BUSY;
 	hold__mounts_release(&m);
 	return err;
 }
@@ -568,6 +571,6 @@ static void clean(struct fs *fs, struct fs_task *t)
 
 void hold__look_for_dead(struct fs *fs)
 {
-	if (!fs->holds->cleaning)
+	if (!fs->holds->cleaning && !fs->o.volume.root)
 		fs->holds->cleaning = fs__background(fs, clean, 0) == 0;
 }

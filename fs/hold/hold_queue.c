@@ -285,7 +285,7 @@ static void ask_for(struct fs *fs, fs_ino ino)
 {
 	struct fs_node *n = fs__node_find(fs, ino);
 
-	if (!n || !hold__in_use(n)) {
+	if (!n || !hold__in_use(n) || ino == fs->o.volume.root) {
 		if (!n || (!n->held && !n->orphan))
 			hold__gone(fs, ino);
 		return;
@@ -311,7 +311,7 @@ static uint64_t delay_ns(struct fs *fs, const struct batch_item *b)
 static bool frees_needed_quota(struct fs *fs, const struct hold_list *inos)
 {
 	for (uint32_t i = 0; i < inos->count; i++)
-		if (fs__volume_is_short(fs, volume_of(inos->v[i])))
+		if (fs__may_reach(fs, inos->v[i]) && fs__volume_is_short(fs, volume_of(inos->v[i])))
 			return true;
 	return false;
 }

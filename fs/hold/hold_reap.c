@@ -110,12 +110,26 @@ int hold__mark_asked(struct fs *fs, fs_ino ino)
 	return err == ERR_ABSENT_RECORD ? 0 : err;
 }
 
+/* A tenant must prove that the batch is its own. A new owner finishes it again. */
 static int batch_delete(struct fs *fs, uint64_t number)
 {
 	struct fs_key k;
+	struct fs_op op;
+	int err;
 
 	fs__key_batch(&k, number);
-	return fs__delete_record(fs, &k, TXN_FOR_RECORDS);
+	if (!fs->o.volume.root)
+		return fs__delete_record(fs, &k, TXN_FOR_RECORDS);
+	fs__op_begin(&op, fs);
+	op.session = fs->holds->session;
+	do {
+		fs__op_reset(&op);
+		txn_if_field_u64(&op.m, fs__key_slice(&k), FS_F_OWNER, op.session);
+		txn_delete(&op.m, fs__key_slice(&k));
+		err = fs__op_exec_for(&op, TXN_FOR_RECORDS);
+	} while (fs__op_again(&op, &err));
+	fs__op_end(&op);
+	return err == ERR_CONDITION ? 0 : err;
 }
 
 /* Who closes it last sees the mark, or this sees that H is gone. */

@@ -116,7 +116,7 @@ int hold__renew_one(struct fs *fs, fs_ino ino)
 	int err = fs__inode_get(fs, ino, &rec);
 
 	fs->holds->vanished += err == ERR_STALE;
-	if (err || rec.nlink > 0)
+	if (err || rec.nlink > 0 || ino == fs->o.volume.root)
 		return err == ERR_STALE ? 0 : err;
 	n = fs__node_get(fs, ino);
 	if (n->opens > 0 || n->opening > 0 || n->pinned)

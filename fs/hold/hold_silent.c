@@ -133,7 +133,7 @@ void hold__need_space(struct fs *fs, uint32_t volume)
 
 		for (uint32_t k = 0; !keeps && k < h.sessions.count; k++)
 			keeps = h.sessions.v[k] == m.v[i].session;
-		if (m.v[i].rec.cleaner)
+		if (m.v[i].rec.cleaner && m.v[i].rec.cleaner != FS_CLEANER_OF_TENANT)
 			err = kv_client_obstructed_by(fs->b.client, m.v[i].rec.cleaner);
 		else if (keeps)
 			err = kv_client_obstructed_by(fs->b.client, m.v[i].session);

@@ -10,8 +10,8 @@
  */
 #include "base/bytes.h"
 #include "fs/lock/lock_internal.h"
+#include "kv/layout.h"
 
-#define KEY_LOCK_WAIT "lock-wait/"
 #define ASK_MAX	      32u /* owners of one request */
 #define WAITS_MAX     64u /* of an owner: threads of a process */
 
@@ -19,7 +19,7 @@
 
 static void index_prefix(struct fs_key *k, const struct fs_lock *l)
 {
-	fs__meta_key(k, KEY_LOCK_WAIT);
+	fs__meta_key(k, KV_KEY_LOCK_WAIT);
 	fs__key_u64(k, l->session);
 	fs__key_u64(k, l->owner);
 }
@@ -32,7 +32,7 @@ void lock__index_key(struct fs_key *k, const struct fs_lock *l)
 
 void lock__index_range(struct fs_key *from, struct fs_key *to)
 {
-	fs__meta_key(from, KEY_LOCK_WAIT);
+	fs__meta_key(from, KV_KEY_LOCK_WAIT);
 	fs__key_after(to, from);
 }
 
@@ -41,7 +41,7 @@ bool lock__index_parse(const struct txn_item *it, struct fs_lock *who, fs_ino *i
 	struct fs_key head;
 	const uint8_t *p;
 
-	fs__meta_key(&head, KEY_LOCK_WAIT);
+	fs__meta_key(&head, KV_KEY_LOCK_WAIT);
 	if (it->key.len != head.len + 24u || it->value.len != 8)
 		return false;
 	p = it->key.p + head.len;
@@ -225,7 +225,7 @@ static void add_inode(struct search *s, fs_ino ino)
 	for (uint32_t i = 0; i < s->ino_count; i++)
 		if (s->inos[i] == ino)
 			return;
-	if (s->ino_count < FS_LOCK_CYCLE_MAX)
+	if (s->ino_count < FS_LOCK_CYCLE_MAX && fs__may_reach(s->c->fs, ino))
 		s->inos[s->ino_count++] = ino;
 }
 

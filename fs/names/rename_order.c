@@ -42,7 +42,7 @@ int fs__order_walk(struct fs *fs, fs_ino moved, fs_ino dir)
 
 		if (dir == moved)
 			return ERR_INVAL;
-		if (dir == FS_ROOT_INO)
+		if (dir == FS_ROOT_INO || dir == (fs->live ? fs->live : fs)->o.volume.root)
 			return 0;
 		err = fs__inode_get(fs, dir, &rec);
 		if (err)

@@ -137,6 +137,7 @@ static struct kv_export export_of(const struct kv_tenancy *t)
 {
 	struct kv_export e = {NOBODY, NOBODY, .read_only = true, .prefix = {TENANT_MARK}};
 
+	e.gid -= (uint32_t)t->writes + t->claims;
 	for (uint32_t i = 0; i < t->count; i++) {
 		e.groups[e.group_count++] = (uint32_t)(t->roots[i] >> 32);
 		e.groups[e.group_count++] = (uint32_t)t->roots[i];
@@ -150,9 +151,10 @@ static void find_tenancy(struct kv_pass *p)
 {
 	const struct kv_export *e = &p->export;
 	const char *at = e->prefix;
-	struct kv_tenancy t = {0};
+	uint32_t rights = NOBODY - e->gid;
+	struct kv_tenancy t = {.writes = rights > 0, .claims = rights > 1};
 
-	if (*at != TENANT_MARK || e->uid != NOBODY || e->gid != NOBODY || !e->read_only ||
+	if (*at != TENANT_MARK || e->uid != NOBODY || rights > 2 || !e->read_only ||
 	    e->group_count % 2)
 		return;
 	for (uint32_t i = 0; *at && i < e->group_count; i += 2) {
@@ -164,7 +166,7 @@ static void find_tenancy(struct kv_pass *p)
 	}
 	if (*at || 2 * t.count != e->group_count)
 		return;
-	p->role = KV_ROLE_READER;
+	p->role = t.writes ? KV_ROLE_MOUNT : KV_ROLE_READER;
 	p->export = (struct kv_export){0};
 	p->tenancy = t;
 }

@@ -47,7 +47,7 @@ struct kv_pass { /* one line of `paxfs access ls` */
 	struct net_public token; /* net_secret_public() of its token; or none */
 	char name[KV_ACCESS_NAME_SIZE];
 	struct kv_export export;
-	struct kv_tenancy tenancy; /* with KV_ROLE_READER */
+	struct kv_tenancy tenancy; /* with KV_ROLE_READER; with KV_ROLE_MOUNT if it writes */
 	/* Of an offered pass, from level 5 on: seconds since 1970. 0: not known, and never. */
 	uint32_t offered_s, expires_s;
 };
@@ -75,6 +75,12 @@ struct kv_identity { /* of a connection */
 	bool mirror;   /* as in its pass */
 	bool tenant;   /* its pass names volumes */
 };
+
+/* Nodes limit the connections, calls and sessions of all others. */
+static inline bool kv_identity_is_trusted(struct kv_identity who)
+{
+	return who.role >= KV_ROLE_MOUNT && !who.tenant;
+}
 
 const char *kv_role_name(enum kv_role role);
 const char *kv_role_text(enum kv_role role, const struct kv_pass *p); /* or "mirror" */

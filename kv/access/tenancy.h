@@ -9,6 +9,8 @@
 
 struct kv_tenancy { /* zeros: the whole store */
 	uint32_t count;
+	bool writes;			    /* else it only reads */
+	bool claims;			    /* a writer may mount with cache=fsync */
 	uint64_t roots[KV_TENANCY_VOLUMES]; /* inodes; each number names its volume */
 	char paths[KV_TENANCY_SIZE];	    /* at the time of the grant, with '\n' between them */
 };

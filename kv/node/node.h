@@ -12,6 +12,7 @@
 #include "net/loop.h"
 
 struct kv_deleted;
+struct kv_janitor;
 struct kv_layout;
 struct kv_node;
 struct kv_roster;
@@ -100,6 +101,7 @@ struct kv_node_config {
 
 	bool quotas; /* as controller, it sums the use of volumes; tests may leave it off */
 	void (*weigh_deleted)(struct kv_deleted *d); /* with `quotas`; may be NULL */
+	void (*janitor)(const struct kv_janitor *j); /* writing tenants need it; may be NULL */
 
 	/* For measuring what each idea is worth (docs/internals/costs.md). */
 	bool no_batching;      /* one command for each entry */

@@ -1,8 +1,9 @@
-/* Fibers in which a node is a client of its own cluster, without a session. */
+/* Fibers in which a node is a client of its own cluster. */
 #include "base/err.h"
 #include "kv/node/node_internal.h"
 
-#define CALL_NS (2 * NS_PER_S)
+#define CALL_NS	   (2 * NS_PER_S)
+#define SESSION_NS (10 * NS_PER_S)
 
 /* The address by which others reach this node may lead nowhere from here. */
 static int call(struct kv_transport *t, const char *address, uint8_t type, const struct slice *parts,
@@ -30,7 +31,11 @@ static void chore_main(void *arg)
 					     .env = n->env,
 					     .fibers = loop_fibers(n->loop),
 					     .timeout_ns = CALL_NS,
-					     .connect_timeout_ns = CALL_NS};
+					     .connect_timeout_ns = CALL_NS,
+					     .name = k->session,
+					     .session = k->session != NULL,
+					     .knows_volumes = k->session != NULL,
+					     .session_ns = k->session ? SESSION_NS : 0};
 	struct kv_client *c = NULL;
 	struct msg m;
 
@@ -46,11 +51,17 @@ static void chore_main(void *arg)
 	*k = (struct node_chore){0};
 }
 
-void kv__chore_start(struct kv_node *n, struct node_chore *k,
-		     void (*fn)(struct kv_node *n, struct kv_client *c))
+void kv__chore_start_as(struct kv_node *n, struct node_chore *k,
+			void (*fn)(struct kv_node *n, struct kv_client *c), const char *session)
 {
 	if (k->running || n->stopping)
 		return;
-	*k = (struct node_chore){.node = n, .fn = fn, .transport.call = call};
+	*k = (struct node_chore){.node = n, .fn = fn, .transport.call = call, .session = session};
 	k->running = kv__fiber_start(n, chore_main, k);
+}
+
+void kv__chore_start(struct kv_node *n, struct node_chore *k,
+		     void (*fn)(struct kv_node *n, struct kv_client *c))
+{
+	kv__chore_start_as(n, k, fn, NULL);
 }

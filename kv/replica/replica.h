@@ -252,6 +252,7 @@ uint64_t kv_replica_deadline(const struct kv_replica *r); /* mono; when to call 
 uint32_t kv_replica_group(const struct kv_replica *r);
 void *kv_replica_user(const struct kv_replica *r);
 bool kv_replica_serving(const struct kv_replica *r);
+uint64_t kv_replica_stamp_max(struct kv_replica *r, const struct kv_time *t); /* of a stamp floor */
 uint32_t kv_replica_leader(const struct kv_replica *r, uint64_t now_ns); /* 0: unknown */
 void kv_replica_status(const struct kv_replica *r, uint64_t now_ns, struct paxos_status *out);
 int kv_replica_refused(const struct kv_replica *r, const char **why); /* 0: it may serve */

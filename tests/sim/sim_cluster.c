@@ -55,6 +55,7 @@ static void node_main(void *arg)
 	cfg.leases = cc->leases;
 	cfg.quotas = cc->volumes;
 	cfg.weigh_deleted = fs_volumes_weigh_deleted;
+	cfg.janitor = fs_volumes_be_janitor;
 	if (cc->grants_max)
 		cfg.grants_max = cc->grants_max;
 	n->old = sim_chance(cc->old_ppm);

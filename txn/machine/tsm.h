@@ -122,8 +122,11 @@ uint64_t tsm_prepare_sequence(struct slice command); /* of its transaction; 0: i
 struct tsm_outline {
 	enum { TSM_REQUEST, TSM_CANCEL, TSM_CLOSE, TSM_FLOOR, TSM_PIN, TSM_MOVE } kind;
 	uint64_t client, sequence;
+	bool notifies; /* a CANCEL, of another group, as only a leader's does */
 
 	/* of a request */
+	enum { TSM_OF_PARTS, TSM_OF_PIECE, TSM_OF_LARGE, TSM_OF_CLAIM } form;
+	uint64_t stamp; /* of a COMMIT */
 	uint64_t mark, lock;
 	bool lock_only;
 	bool writes; /* a part says so; its group refuses one that lies */

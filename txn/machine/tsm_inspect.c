@@ -39,12 +39,17 @@ int tsm_command_outline(struct slice command, uint32_t group, struct tsm_outline
 	case CMD_CLAIM:
 	case CMD_RELEASE:
 		out->kind = TSM_REQUEST;
+		out->form = c.kind == CMD_PIECE		  ? TSM_OF_PIECE
+			    : tsm_command_is_large(command) ? TSM_OF_LARGE
+							  : TSM_OF_CLAIM;
+		out->stamp = c.kind == CMD_COMMIT ? c.stamp : 0;
 		out->lock_only = out->writes = true;
 		out->last_group = c.last_group;
 		out->part = c.kind == CMD_PIECE ? c.body : (struct slice){0};
 		return 0;
 	case CMD_CANCEL:
 		out->kind = TSM_CANCEL;
+		out->notifies = c.notify != 0;
 		return 0;
 	case CMD_CLOSE:
 		out->kind = TSM_CLOSE;

@@ -1,7 +1,9 @@
 /* No switch here has a default, so the compiler asks for a rule for each new kind. */
-#include "kv/node/access/confine.h"
+#include "kv/node/access/confine_internal.h"
 
+#include "base/check.h"
 #include "base/err.h"
+#include "base/intent.h"
 #include "kv/feed_wire.h"
 #include "kv/layout.h"
 #include "kv/lease_wire.h"
@@ -10,13 +12,11 @@
 #include "kv/wire.h"
 #include "txn/machine/tsm.h"
 
-#define NUMBER_END	KEY_KIND_AT /* bytes of a key: place and number */
-#define VOLUME_END	6u	    /* the volume's id ends in the middle of the last of these */
-#define DATA_ID_OFFSET	72u	    /* in an inode (fs/format.h) */
+#define VOLUME_END 6u /* bytes of a key; the volume's id ends in the middle of the last */
 
 /* ---- keys and ranges; an empty @to means the key alone ---- */
 
-static bool is_own(const struct kv_tenancy *t, struct slice key, struct slice to)
+bool confine__is_own(const struct kv_tenancy *t, struct slice key, struct slice to)
 {
 	if (key.len < NUMBER_END || be16_get(key.p) >= TXN_PLACES || key.p[2] >= 0x80 ||
 	    !kv_tenancy_has(t, volume_of(be64_get(key.p + 2))))
@@ -37,7 +37,7 @@ static bool is_within(struct slice prefix, struct slice key, struct slice to)
 		to.p[last] == prefix.p[last] + 1);
 }
 
-static bool is_meta(const char *name, struct slice key, struct slice to)
+bool confine__is_meta(const char *name, struct slice key, struct slice to)
 {
 	struct buf prefix = BUF_INIT;
 	bool yes;
@@ -66,16 +66,49 @@ static bool is_catalog(struct slice key, struct slice to)
 		      slice_cmp(to, buf_slice(&end)) <= 0;
 	buf_release(&from);
 	buf_release(&end);
-	return yes || is_meta(KV_KEY_SNAPSHOTS "+", key, to);
+	return yes || confine__is_meta(KV_KEY_SNAPSHOTS "+", key, to);
 }
 
-static bool may_read(const struct kv_tenancy *t, struct slice key, struct slice to)
+bool confine__is_shared(uint8_t kind, struct slice key, struct slice to)
 {
-	static const uint8_t system[TXN_KEY_HEAD] = {[NUMBER_END - 1] = 1, FS_KIND_SYSTEM};
+	const uint8_t head[TXN_KEY_HEAD] = {[NUMBER_END - 1] = 1, kind};
 
-	return is_own(t, key, to) || is_within(slice_of(system, sizeof(system)), key, to) ||
-	       is_meta(KV_KEY_SESSION, key, to) || is_meta(KV_KEY_INODES, key, to) ||
-	       is_catalog(key, to);
+	return is_within(slice_of(head, sizeof(head)), key, to);
+}
+
+static bool is_for_readers(struct slice key, struct slice to)
+{
+	return confine__is_shared(FS_KIND_SYSTEM, key, to) ||
+	       confine__is_meta(KV_KEY_SESSION, key, to) ||
+	       confine__is_meta(KV_KEY_INODES, key, to) || is_catalog(key, to);
+}
+
+static bool is_for_writers(const struct kv_tenancy *t, struct slice key, struct slice to)
+{
+	return confine__is_shared(FS_KIND_HOLD, key, to) ||
+	       confine__is_shared(FS_KIND_QUEUE, key, to) ||
+	       confine__is_meta(KV_KEY_LOCK_WAIT, key, to) ||
+	       (to.len == 0 && confine__is_own_exclusive(t, key));
+}
+
+static enum confine_area area_of_read(const struct kv_tenancy *t, struct slice key, struct slice to)
+{
+	if (confine__is_own(t, key, to) || (t->writes && confine__is_meta(KV_KEY_RENAME, key, to)))
+		return AREA_FILES;
+	if (is_for_readers(key, to) || (t->writes && is_for_writers(t, key, to)))
+		return AREA_RECORDS;
+	return t->writes && confine__is_shared(FS_KIND_MOUNT, key, to) ? AREA_MOUNTS : AREA_NONE;
+}
+
+static bool names(struct confine_trial *j, enum confine_area area)
+{
+	j->areas |= area;
+	return area != AREA_NONE;
+}
+
+static bool may_read(struct confine_trial *j, struct slice key, struct slice to)
+{
+	return names(j, area_of_read(j->tenancy, key, to));
 }
 
 /* ---- parts ---- */
@@ -90,74 +123,125 @@ static bool is_pointer(uint8_t from_kind, const struct txn_read *r)
 }
 
 /* The decoder has checked that `from` is an earlier GET or GET_REF. */
-static bool allows_read(const struct kv_tenancy *t, const struct txn_mini *m, const struct txn_read *r)
+static bool allows_read(struct confine_trial *j, const struct txn_mini *m, const struct txn_read *r)
 {
 	const struct txn_read *from = &m->reads[r->from];
+	const struct kv_tenancy *t = j->tenancy;
 
 	switch (r->kind) {
 	case TXN_GET:
 	case TXN_SCAN:
-	case TXN_SCAN_KEYS: return may_read(t, r->key, r->to);
+	case TXN_SCAN_KEYS: return may_read(j, r->key, r->to);
 	case TXN_GET_REF:
 		if (from->kind == TXN_GET_REF)
 			return is_pointer(from->ref_kind, r);
-		return is_own(t, from->key, from->to) && is_pointer(key_kind(from->key), r);
+		return confine__is_own(t, from->key, from->to) && is_pointer(key_kind(from->key), r);
 	case TXN_SCAN_REF:
-		return is_own(t, r->key, r->to) && is_pointer(key_kind(r->key), r) &&
-		       is_within(slice_of(r->key.p, TXN_KEY_HEAD), r->key, r->to);
+		return confine__is_own(t, r->key, r->to) && is_pointer(key_kind(r->key), r) &&
+		       is_within(slice_of(r->key.p, TXN_KEY_HEAD), r->key, r->to) &&
+		       names(j, AREA_FILES);
 	}
 	return false;
 }
 
-/* A failed condition returns the value, so it is a read. The warrant judges a session's record. */
-static int check_part(void *tenancy, const struct txn_mini *m)
+static bool is_intent(const struct txn_cond *c)
+{
+	return c->kind == TXN_ABSENT &&
+	       (intent_is(c->key, INTENT_FITS) || intent_is(c->key, INTENT_OVERWRITES) ||
+		intent_is(c->key, INTENT_GRACE));
+}
+
+/* A failed condition returns the value, so it is a read. */
+static bool allows_condition(struct confine_trial *j, const struct txn_cond *c)
+{
+	if (j->tenancy->writes && is_intent(c))
+		return names(j, AREA_FILES);
+	return may_read(j, c->key, c->to);
+}
+
+/* The warrant judges a session's record. */
+static bool allows_mutation(struct confine_trial *j, const struct txn_mini *m, const struct txn_mut *u)
+{
+	if (confine__is_meta(KV_KEY_SESSION, u->key, u->to))
+		return names(j, AREA_RECORDS);
+	return j->tenancy->writes && j->client && names(j, confine__write(j, m, u));
+}
+
+static int check_part(void *trial, const struct txn_mini *m)
 {
 	bool ok = true;
 
 	for (uint32_t i = 0; ok && i < m->cond_count; i++)
-		ok = may_read(tenancy, m->conds[i].key, m->conds[i].to);
+		ok = allows_condition(trial, &m->conds[i]);
 	for (uint32_t i = 0; ok && i < m->read_count; i++)
-		ok = allows_read(tenancy, m, &m->reads[i]);
+		ok = allows_read(trial, m, &m->reads[i]);
 	for (uint32_t i = 0; ok && i < m->mut_count; i++)
-		ok = is_meta(KV_KEY_SESSION, m->muts[i].key, m->muts[i].to);
+		ok = allows_mutation(trial, m, &m->muts[i]);
 	return ok ? 0 : ERR_ACCESS;
+}
+
+/* A writer can keep its files locked. A request that waits for them, or for its other parts, would
+ * hold up renewals or new files everywhere if it also named a shared record. */
+static bool holds_up_nobody(const struct confine_trial *j, bool has_one_part)
+{
+	if (!j->tenancy->writes || j->areas <= (AREA_FILES | AREA_HOLD))
+		return true;
+	return has_one_part && !(j->areas & AREA_FILES) &&
+	       !(j->areas & AREA_HOLD && j->areas & AREA_RECORDS);
 }
 
 /* ---- the bodies of calls on a group ---- */
 
-static bool allows_reading(const struct kv_tenancy *t, struct slice body)
+static bool allows_reading(struct confine_trial *j, struct slice body)
 {
 	struct tsm_reach r = tsm_read_reach(body);
 
 	if (body.len == 0) /* a probe for the leader */
 		return true;
 	switch (r.kind) {
-	case TSM_REACH_PART: return tsm_part_show(r.part, check_part, (void *)t) == 0;
-	case TSM_REACH_VOLUME: return kv_tenancy_has(t, r.volume);
+	case TSM_REACH_PART:
+		return tsm_part_show(r.part, check_part, j) == 0 && holds_up_nobody(j, true);
+	case TSM_REACH_VOLUME: return kv_tenancy_has(j->tenancy, r.volume);
 	case TSM_REACH_LISTS: return true;
 	case TSM_REACH_STORE: break;
 	}
 	return false;
 }
 
-static bool allows_stale(const struct kv_tenancy *t, struct slice body)
+static bool allows_stale(struct confine_trial *j, struct slice body)
 {
 	uint64_t max_stale_ns;
 
-	return kv_stale_read_decode(body, &max_stale_ns, &body) == 0 && allows_reading(t, body);
+	return kv_stale_read_decode(body, &max_stale_ns, &body) == 0 && allows_reading(j, body);
 }
 
-static bool allows_command(const struct kv_tenancy *t, struct slice command)
+static bool allows_request(struct confine_trial *j, const struct tsm_outline *q, struct slice command)
+{
+	switch (q->form) {
+	case TSM_OF_PARTS:
+		return !q->lock_only && !q->lock && tsm_request_show(command, check_part, j) == 0 &&
+		       holds_up_nobody(j, q->part_count == 1);
+	case TSM_OF_PIECE:
+		return j->tenancy->writes && tsm_part_show(q->part, check_part, j) == 0 &&
+		       j->areas == AREA_FILES;
+	case TSM_OF_LARGE: j->terms.stamp = q->stamp; return j->tenancy->writes;
+	case TSM_OF_CLAIM: return j->tenancy->claims;
+	}
+	return false;
+}
+
+/* The warrant judges whose session it is. */
+static bool allows_command(struct confine_trial *j, struct slice command)
 {
 	struct tsm_outline q;
 
 	if (tsm_command_outline(command, 0, &q) != 0)
 		return false;
+	j->client = q.client;
 	switch (q.kind) {
-	case TSM_REQUEST:
-		return !q.lock_only && !q.lock && tsm_request_show(command, check_part, (void *)t) == 0;
-	case TSM_CANCEL:
-	case TSM_CLOSE: return true; /* the warrant judges whose session it is */
+	case TSM_REQUEST: return allows_request(j, &q, command);
+	case TSM_CANCEL: return !q.notifies;
+	case TSM_CLOSE: return true;
 	case TSM_FLOOR:
 	case TSM_PIN:
 	case TSM_MOVE: break;
@@ -172,20 +256,20 @@ static bool allows_wishes(const struct kv_tenancy *t, struct slice wishes)
 	struct dec d;
 
 	for (dec_init(&d, wishes); kv_wish_next(&d, &w);)
-		if (!is_own(t, w.key, w.to))
+		if (!confine__is_own(t, w.key, w.to))
 			return false;
 	return true;
 }
 
-static bool allows_leased(const struct kv_tenancy *t, struct slice body)
+static bool allows_leased(struct confine_trial *j, struct slice body)
 {
 	struct kv_leased q;
 
 	if (kv_leased_decode(body, &q, &body) != 0)
 		return false;
 	switch (q.op) {
-	case KV_LEASED_READ: return allows_wishes(t, q.wishes) && allows_reading(t, body);
-	case KV_LEASED_EXEC: return allows_command(t, body);
+	case KV_LEASED_READ: return allows_wishes(j->tenancy, q.wishes) && allows_reading(j, body);
+	case KV_LEASED_EXEC: return allows_command(j, body);
 	case KV_LEASED_RENEW:
 	case KV_LEASED_ACK:
 	case KV_LEASED_LEAVE: return true;
@@ -193,19 +277,32 @@ static bool allows_leased(const struct kv_tenancy *t, struct slice body)
 	return false;
 }
 
-static bool allows_watch(const struct kv_tenancy *t, struct slice body)
+/* The feed, too, stops at a malformed notice. */
+static bool allows_notices(const struct kv_tenancy *t, struct slice notices)
+{
+	enum kv_hint_kind kind;
+	struct slice key;
+	struct dec d;
+
+	for (dec_init(&d, notices); kv_hint_next(&d, &kind, &key);)
+		if (!confine__is_own(t, key, (struct slice){0}))
+			return false;
+	return t->writes;
+}
+
+static bool allows_watch(struct confine_trial *j, struct slice body)
 {
 	struct kv_watch_request w;
 	struct kv_feed_request q;
 
 	if (!kv_feed_is_request(body))
-		return kv_watch_request_decode(body, &w) == 0 && may_read(t, w.key, (struct slice){0});
+		return kv_watch_request_decode(body, &w) == 0 && may_read(j, w.key, (struct slice){0});
 	if (kv_feed_request_decode(body, &q) != 0)
 		return false;
 	switch (q.op) {
-	case KV_FEED_POLL: return kv_tenancy_has(t, q.volume);
+	case KV_FEED_POLL: return kv_tenancy_has(j->tenancy, q.volume);
 	case KV_FEED_FOLLOW: return true;
-	case KV_FEED_NOTICES: break;
+	case KV_FEED_NOTICES: return allows_notices(j->tenancy, q.notices);
 	}
 	return false;
 }
@@ -217,19 +314,20 @@ static bool is_weighing(struct slice body)
 
 /* ---- frames ---- */
 
-bool kv_confine_allows(const struct kv_tenancy *t, uint8_t type, struct slice body)
+static bool allows_frame(struct confine_trial *j, uint8_t type, struct slice body)
 {
+	const struct kv_tenancy *t = j->tenancy;
 	struct kv_group_request q = {0};
 	bool has_group = kv_group_request_decode(body, &q) == 0;
 
 	switch ((enum kv_frame)type) {
-	case KV_READ: return has_group && (is_weighing(q.body) || allows_reading(t, q.body));
-	case KV_READ_STALE: return has_group && allows_stale(t, q.body);
+	case KV_READ: return has_group && (is_weighing(q.body) || allows_reading(j, q.body));
+	case KV_READ_STALE: return has_group && allows_stale(j, q.body);
 	case KV_EXEC:
-	case KV_ADMIN: return has_group && allows_command(t, q.body);
-	case KV_LEASED: return has_group && allows_leased(t, q.body);
+	case KV_ADMIN: return has_group && allows_command(j, q.body);
+	case KV_LEASED: return has_group && allows_leased(j, q.body);
 	case KV_WATCH:
-	case KV_KEEP: return has_group && allows_watch(t, q.body);
+	case KV_KEEP: return has_group && allows_watch(j, q.body);
 	case KV_VOLUME: return has_group && q.body.len == 2 && kv_tenancy_has(t, be16_get(q.body.p));
 
 	/* Their answers hold no key and no path. */
@@ -237,8 +335,10 @@ bool kv_confine_allows(const struct kv_tenancy *t, uint8_t type, struct slice bo
 	case KV_WHO: case KV_PRESENT: case KV_CLAIM: case KV_DIGEST: case KV_VITALS:
 		return true;
 
-	/* Of writers, users and admins. */
-	case KV_PUSH: case KV_PACKED: case KV_FILE: case KV_INIT: case KV_HAND_OVER: case KV_FLUSH:
+	/* The chain takes these before, and the request that it restores comes here. */
+	case KV_PUSH: case KV_PACKED:
+	/* Of users and admins. */
+	case KV_FILE: case KV_INIT: case KV_HAND_OVER: case KV_FLUSH:
 	case KV_DESCRIBE: case KV_CHECKSUM: case KV_STEER: case KV_RESCUE: case KV_VISITORS:
 	case KV_ACCESS: case KV_OBSERVE: case KV_SCRUB: case KV_ROTATE:
 	/* Of nodes. */
@@ -250,6 +350,19 @@ bool kv_confine_allows(const struct kv_tenancy *t, uint8_t type, struct slice bo
 		break;
 	}
 	return false;
+}
+
+bool kv_confine_allows(const struct kv_tenancy *t, uint8_t type, struct slice body,
+		       struct kv_confine_terms *terms)
+{
+	struct confine_trial j = {.tenancy = t};
+
+	CHECK(t->count > 0);
+	CHECK(t->writes || !t->claims);
+	if (!allows_frame(&j, type, body))
+		return false;
+	*terms = j.terms;
+	return true;
 }
 
 /* ---- the catalog of volumes ---- */
@@ -271,7 +384,7 @@ static int find_reuse(void *access, const struct txn_mini *m)
 		struct dec d;
 
 		dec_init(&d, u->value);
-		if (u->kind == TXN_PUT && is_meta(KV_KEY_VOLUMES, u->key, u->to) &&
+		if (u->kind == TXN_PUT && confine__is_meta(KV_KEY_VOLUMES, u->key, u->to) &&
 		    names_other_root(access, dec_u64(&d)))
 			return ERR_EXISTS;
 	}

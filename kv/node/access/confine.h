@@ -6,7 +6,14 @@
 
 #include "kv/access/access.h"
 
-bool kv_confine_allows(const struct kv_tenancy *t, uint8_t type, struct slice body);
+struct kv_confine_terms { /* of an allowed frame: what only the node can check */
+	uint64_t counter; /* the highest one among the numbers that it writes */
+	uint64_t stamp;	  /* of its COMMIT; or 0 */
+	bool reserves;	  /* it takes inode numbers */
+};
+
+bool kv_confine_allows(const struct kv_tenancy *t, uint8_t type, struct slice body,
+		       struct kv_confine_terms *terms);
 
 /* Would @command, of anybody, give a tenant's volume id to another volume? */
 bool kv_confine_reuses_id(const struct kv_access *a, struct slice command);

@@ -36,7 +36,8 @@ static bool is_over(struct kv_burial *burial, uint64_t id)
 
 	if (owner && (kv_access_is_revoked(a, owner) || has_left(&b->node->sessions, id)))
 		return true;
-	return p && p->role == KV_ROLE_READER && ++b->sessions[p - a->passes] > KV_READER_SESSIONS_MAX;
+	return p && (p->role == KV_ROLE_READER || p->tenancy.count) &&
+	       ++b->sessions[p - a->passes] > KV_READER_SESSIONS_MAX;
 }
 
 static void follow_count(struct burier *b, struct kv_client *c)

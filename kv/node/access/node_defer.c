@@ -84,7 +84,8 @@ static bool may_evict(const struct node_conn *conn)
 bool kv__defer_delays(struct kv_node *n, const struct kv_caller *c, struct slice part)
 {
 	const struct node_conn *conn = kv__conn_of(n, c);
-	bool is_bystander = conn && (conn->identity.mirror || conn->identity.tenant);
+	bool is_bystander = conn && conn->identity.role < KV_ROLE_MOUNT &&
+			    (conn->identity.mirror || conn->identity.tenant);
 
 	return n->sessions.watcher && !is_bystander && !tsm_read_is_claims(part) &&
 	       tsm_part_show(part, note_asked, n) == ERR_BUSY && conn && !may_evict(conn);

@@ -152,7 +152,7 @@ bool kv__gate_has_room(struct kv_node *n, struct node_conn *c)
 {
 	size_t unread = 0;
 
-	if (c->identity.role >= KV_ROLE_MOUNT || c->gate.ended ||
+	if (kv_identity_is_trusted(c->identity) || c->gate.ended ||
 	    net_conn_unsent(c->net) < BACKLOG_BYTES)
 		return true;
 	for (const struct node_conn *o = n->conns; o; o = o->hh.next)
@@ -219,13 +219,13 @@ static void admit(struct kv_node *n, struct node_conn *c, struct kv_identity id)
 
 	if (id.role == KV_ROLE_NONE)
 		return;
-	if (id.role < KV_ROLE_MOUNT && is_crowded(n, c, id)) {
+	if (!kv_identity_is_trusted(id) && is_crowded(n, c, id)) {
 		note_conn(n, c, KV_REFUSED_CROWD);
 		end(n, c);
 		return;
 	}
 	c->identity = id;
-	if (id.role < KV_ROLE_MOUNT)
+	if (!kv_identity_is_trusted(id))
 		net_conn_limit_frames(c->net, KV_GUEST_FRAME_MAX);
 	if (!n->cfg.no_keys)
 		admit_within(n, c, kv__gate_capacity(n, is_node));
@@ -389,7 +389,7 @@ static bool is_too_fast(struct kv_node *n, struct kv_identity id, uint8_t type)
 {
 	uint64_t now, *at = &n->gate.look_ns[id.pass % KV_LOOK_PACES];
 
-	if (id.role == KV_ROLE_NONE || id.role >= KV_ROLE_MOUNT ||
+	if (id.role == KV_ROLE_NONE || kv_identity_is_trusted(id) ||
 	    (type != KV_STATUS && type != KV_REPORT && type != KV_VITALS && type != KV_CLAIM))
 		return false;
 	now = env_mono_ns(n->env);

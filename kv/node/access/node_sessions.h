@@ -4,12 +4,14 @@
 
 #include "base/fiber_group.h"
 #include "kv/kv.h"
+#include "kv/node/access/confine.h"
 #include "kv/node/access/warrant.h"
 #include "kv/replica/replica.h"
 #include "kv/snapshots.h"
 #include "kv/wire.h"
 
 #define KV_IDS_AHEAD_MAX       65536u /* beyond the last id of which a node knows: it asks meta */
+#define KV_NUMBERS_AHEAD_MAX   (1u << 24) /* the same for the inode numbers that a tenant writes */
 #define KV_READER_SESSIONS_MAX 256u   /* of one pass; it may open so many at once, then one a second */
 #define KV_PACES	       251u   /* passes with the same remainder share one */
 #define KV_LEAVERS_MAX	       64u    /* then the oldest one is left to its patience */
@@ -23,6 +25,7 @@ struct node_chore { /* a fiber with a client of the node's own cluster */
 	void (*fn)(struct kv_node *n, struct kv_client *c);
 	struct kv_transport transport, *net;
 	struct fiber *fiber; /* NULL before it runs */
+	const char *session; /* the name of the client's session; NULL: it has none */
 	bool running;
 };
 
@@ -38,9 +41,11 @@ struct node_closing { /* meta has applied the CLOSE of this session */
 };
 
 struct node_sessions {
-	struct node_chore inquirer, burier, keeper, closer;
+	struct node_chore inquirer, burier, keeper, closer, janitor;
 	struct kv_snap_keeper snapshots; /* the keeper's, while it runs */
 	uint64_t issued; /* meta's count is at least this */
+	uint64_t counter; /* and so is its counter of inode numbers */
+	bool lacks_counter; /* a tenant waits for a newer one */
 	uint64_t pace_ns[KV_PACES];
 
 	/* node_bury.c */
@@ -65,6 +70,8 @@ struct node_sessions {
 /* Unless it runs already. Once the node stops, its calls and sleeps end with ERR_INTERRUPTED. */
 void kv__chore_start(struct kv_node *n, struct node_chore *k,
 		     void (*fn)(struct kv_node *n, struct kv_client *c));
+void kv__chore_start_as(struct kv_node *n, struct node_chore *k,
+			void (*fn)(struct kv_node *n, struct kv_client *c), const char *session);
 
 /* ---- node_open.c ---- */
 void kv__open_client(struct kv_node *n, const struct kv_caller *c);
@@ -84,6 +91,9 @@ int kv__close_applied(struct kv_node *n, uint64_t id); /* the answer to its call
 
 /* ---- node_snapshots.c ---- */
 void kv__snapshots_tend(struct kv_node *n);
+
+/* ---- node_janitor.c ---- */
+void kv__janitor_tend(struct kv_node *n);
 
 /* ---- node_defer.c ---- */
 void kv__defer_search(struct kv_node *n); /* begins to look for what silent sessions obstruct */

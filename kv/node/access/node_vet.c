@@ -4,9 +4,10 @@
 #include "kv/feed_wire.h"
 #include "kv/node/access/confine.h"
 #include "kv/node/node_internal.h"
+#include "kv/site.h"
 
 #define PACE_NS	 (500 * NS_PER_MS) /* a session takes two steps: its id, and its record */
-#define EDIT_NS	 (100 * NS_PER_MS) /* of the catalog; a step of a mirror takes about four */
+#define EDIT_NS	 (100 * NS_PER_MS) /* of the catalog or the inode counter */
 #define ROUND_NS (20 * NS_PER_MS)  /* between two questions of a connection */
 
 static struct node_conn *conn_of(struct kv_node *n, uint64_t id)
@@ -27,7 +28,7 @@ static bool keeps_pace(struct kv_node *n, struct kv_identity who, uint64_t cost_
 {
 	uint64_t now = env_mono_ns(n->env), *at = &n->sessions.pace_ns[who.pass % KV_PACES];
 
-	if (who.role >= KV_ROLE_MOUNT)
+	if (kv_identity_is_trusted(who))
 		return true;
 	if (*at >= now + 2 * PACE_NS * KV_READER_SESSIONS_MAX)
 		return false;
@@ -81,9 +82,15 @@ static void answer_round(struct kv_node *n, struct kv_client *c)
 
 static void answer_all(struct kv_node *n, struct kv_client *c)
 {
-	do
+	struct node_sessions *s = &n->sessions;
+	struct msg m;
+
+	do {
 		answer_round(n, c);
-	while (!n->stopping && fiber_sleep(ROUND_NS) == 0 && next_asker(n, 0));
+		if (s->lacks_counter)
+			(void)kv_site_get_counter(c, &s->counter, &m);
+		s->lacks_counter = false;
+	} while (!n->stopping && fiber_sleep(ROUND_NS) == 0 && (next_asker(n, 0) || s->lacks_counter));
 }
 
 static int inquire(struct kv_node *n, struct node_inquiry *q, uint64_t id, bool needs_record)
@@ -99,6 +106,23 @@ static int inquire(struct kv_node *n, struct node_inquiry *q, uint64_t id, bool 
 }
 
 /* ---- calls ---- */
+
+/* A repair or a rescue raises the counter to the highest number, and a commit raises the clocks to its
+ * stamp. Neither ever falls again. */
+static int check_tenant(struct kv_node *n, const struct node_conn *conn, struct kv_replica *r)
+{
+	const struct kv_confine_terms *t = &conn->terms;
+	struct kv_time now = kv__now(n);
+
+	if (t->counter > n->sessions.counter + KV_NUMBERS_AHEAD_MAX) {
+		n->sessions.lacks_counter = true;
+		kv__chore_start(n, &n->sessions.inquirer, answer_all);
+		return ERR_BUSY;
+	}
+	if (t->stamp && t->stamp > kv_replica_stamp_max(r, &now))
+		return ERR_BUSY;
+	return t->reserves && !keeps_pace(n, conn->identity, EDIT_NS) ? ERR_BUSY : 0;
+}
 
 static int check_terms(struct kv_node *n, struct node_conn *conn, uint32_t group,
 		       const struct kv_warrant *w)
@@ -200,6 +224,8 @@ bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_reque
 	err = kv_warrant_of(&n->roster.access, conn->identity, n->group_count, command, &w);
 	if (!err)
 		err = check_terms(n, conn, q->group, &w);
+	if (!err && conn->identity.tenant)
+		err = check_tenant(n, conn, n->groups[q->group]->replica);
 	if (err == ERR_ACCESS)
 		kv__refuse(n, c, w.foreign ? KV_REFUSED_SESSION : KV_REFUSED_ROLE);
 	else if (err)

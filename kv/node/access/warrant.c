@@ -11,7 +11,7 @@ struct hearing {
 	const struct kv_access *access;
 	struct kv_identity who;
 	struct tsm_outline q;
-	struct kv_warrant warrant; /* as for a reader */
+	struct kv_warrant warrant; /* as for a reader or a tenant */
 };
 
 static int check_owner(const struct hearing *h, uint64_t id)
@@ -172,7 +172,8 @@ static int check_request(struct hearing *h)
 		return err;
 	h->warrant.kind = KV_WARRANT_IF_ALIVE;
 	err = q->part.len ? tsm_part_show(q->part, check_meta, h) : check_plain(h);
-	if (q->client && q->sequence - q->mark > KV_READER_REPLIES_MAX) {
+	if (h->who.role < KV_ROLE_MOUNT && q->client &&
+	    q->sequence - q->mark > KV_READER_REPLIES_MAX) {
 		h->warrant.kind = KV_WARRANT_IGNORE;
 		h->warrant.status = ERR_BUSY; /* the client tries again, with a later mark */
 	}
@@ -182,6 +183,8 @@ static int check_request(struct hearing *h)
 static int check_command(struct hearing *h)
 {
 	h->warrant = (struct kv_warrant){.kind = KV_WARRANT_IGNORE, .id = h->q.client};
+	if (h->who.role >= KV_ROLE_MOUNT) /* a writer's CANCEL and CLOSE stop its writes */
+		h->warrant.kind = h->q.kind == TSM_CLOSE ? KV_WARRANT_GO : KV_WARRANT_IF_ALIVE;
 	switch (h->q.kind) {
 	case TSM_REQUEST:
 		return check_request(h);
@@ -211,7 +214,7 @@ int kv_warrant_of(const struct kv_access *a, struct kv_identity who, uint32_t gr
 		err = ERR_BUSY;			   /* this node may lag */
 	if (!err)
 		err = check_command(&h);
-	*out = who.role < KV_ROLE_MOUNT ? h.warrant : (struct kv_warrant){.id = h.warrant.id};
+	*out = kv_identity_is_trusted(who) ? (struct kv_warrant){.id = h.warrant.id} : h.warrant;
 	out->foreign = err && out->id && check_owner(&h, out->id) != 0;
 	return err;
 }

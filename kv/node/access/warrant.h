@@ -10,9 +10,9 @@
 enum kv_warrant_kind {
 	KV_WARRANT_GO,
 
-	/* only for readers */
+	/* only for readers and tenants */
 	KV_WARRANT_BEGINS,   /* it makes a session's record */
-	KV_WARRANT_IF_ALIVE, /* it leaves a reply, and only a burial is sure to remove that */
+	KV_WARRANT_IF_ALIVE, /* it leaves a reply or a claim, which only a burial is sure to end */
 	KV_WARRANT_PACED,    /* a mirror changes the catalog */
 	KV_WARRANT_LEAVES,   /* not for the log: the node buries the session instead */
 	KV_WARRANT_IGNORE,   /* not for the log: the node replies with `status` */

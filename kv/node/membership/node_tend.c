@@ -169,6 +169,7 @@ static void on_timer(struct env_timer *timer)
 		kv__bury_tend(n);
 		kv__snapshots_tend(n);
 		kv__quotas_tend(n);
+		kv__janitor_tend(n);
 		kv__movers_tend(n);
 		kv__scrub_tend(n);
 		kv__spill_tend(n);

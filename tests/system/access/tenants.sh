@@ -131,7 +131,6 @@ test_wrong_grants_say_what_to_do() {
 	exits 1 'lies inside a volume' grant --volume /sites/shop/a
 	exits 1 'does not exist' grant --volume /none
 	exits 2 'at most 8' grant --volume=/docs{,,,,,,,,}
-	exits 2 'needs --read-only' px access grant mount other --volume /docs
 	exits 2 'only the role mount' px access grant admin other --volume /docs
 	never px access revoke other
 }

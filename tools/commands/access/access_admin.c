@@ -75,8 +75,11 @@ static json_t *show_pass(const struct access_args *a, const struct kv_pass *p)
 			  CELLS(p->name, kv_role_text(p->role, p), states[p->state], key));
 	if (p->role == KV_ROLE_USER)
 		show_export(a, &p->export, o);
-	if (p->tenancy.count)
-		access_say(a, "  in %s\n", passes_put_volumes(o, p).text);
+	if (p->tenancy.count) {
+		access_say(a, "  in %s%s\n", passes_put_volumes(o, p).text,
+			   p->tenancy.claims ? "; may use cache=fsync" : "");
+		json_object_set_new(o, "cache_fsync", json_boolean(p->tenancy.claims));
+	}
 	return o;
 }
 
@@ -260,8 +263,8 @@ static const char *wrong_grant(const struct access_args *a)
 		return "only the roles mount and user take --read-only";
 	if (a->volume_count > 0 && role != KV_ROLE_MOUNT)
 		return "only the role mount takes --volume; a user takes --prefix";
-	if (a->volume_count > 0 && !x->read_only)
-		return "--volume needs --read-only: the nodes cannot confine a mount that writes";
+	if (a->pass.tenancy.claims && (a->volume_count == 0 || x->read_only))
+		return "only a mount with --volume and without --read-only takes --cache-fsync";
 	if (a->has_ids && (x->uid == KV_NO_UID || x->gid == KV_NO_UID))
 		return "give both --uid and --gid";
 	return NULL;
@@ -283,6 +286,7 @@ int access_grant(struct access_args *a)
 		return cli_usage("access", "%s", wrong);
 	if (p->role == KV_ROLE_MOUNT && p->export.read_only)
 		p->role = KV_ROLE_READER;
+	p->tenancy.writes = a->volume_count > 0 && p->role == KV_ROLE_MOUNT;
 	if (p->role != KV_ROLE_USER)
 		p->export = (struct kv_export){0};
 	p->export.root_squash &= p->export.uid == KV_NO_UID;

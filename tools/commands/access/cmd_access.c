@@ -181,8 +181,12 @@ int cmd_access(int argc, char **argv)
 		 .rule = {PARSE_DURATION, 1, LIFETIME_S_MAX, "24h", .unit = NS_PER_S}},
 		{"--read-only", "a mount or user that cannot write", .set = &x->read_only,
 		 .verbs = "grant"},
-		{"--volume PATH", "confine a read-only mount to this volume; up to 8 times",
+		{"--volume PATH", "confine a mount to this volume; up to 8 times",
 		 .take = access_take_volume, .to = &a, .offers = "@files", .verbs = "grant"},
+		{"--cache-fsync",
+		 "a confined mount may use cache=fsync, with which it\n"
+		 "can hold up the files of other volumes",
+		 .set = &a.pass.tenancy.claims, .verbs = "grant"},
 		{"--uid USER",
 		 "the user as whom the key acts, by number or name\n"
 		 "(default: the key is a machine's, and acts as whoever\n"

@@ -374,6 +374,7 @@ static int start(struct node_run *r)
 		r->args.cfg.files = serve_hook(r->serve);
 		r->args.cfg.quotas = true;
 		r->args.cfg.weigh_deleted = fs_volumes_weigh_deleted;
+		r->args.cfg.janitor = fs_volumes_be_janitor;
 		topics_init(&r->topics);
 		r->args.cfg.observe = &r->topics.hook;
 		r->board = board_new(loop_env(r->loop), r->args.slow_ns);

@@ -26,6 +26,10 @@ static int choose_volume(struct mount_options *o, const struct kv_tenancy *t, st
 	struct slice path;
 	int index;
 
+	if (mount_options_claims(o) && !t->claims)
+		return msg_set(m, ERR_PERM,
+			       "your key may not use cache=fsync: mount without it, or ask an admin "
+			       "for a grant with --cache-fsync");
 	if (!o->subdir && t->count == 1)
 		o->subdir = mem_must_strdup(t->paths);
 	index = o->subdir ? kv_tenancy_find(t, o->subdir, &rest) : -1;

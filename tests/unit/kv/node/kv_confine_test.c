@@ -30,6 +30,7 @@ static const struct kv_tenancy tenancy = {2, .roots = {ROOT(VOLUME_FIRST, 2), RO
 static const struct slice none;
 static struct txn_mini m;
 static struct buf body;
+static struct kv_confine_terms terms;
 static size_t row; /* of the table that a test is at */
 
 static void teardown(void)
@@ -52,7 +53,7 @@ static bool allows(uint8_t type, struct slice call)
 	bool yes;
 
 	kv_group_request_encode(&frame, 1, call);
-	yes = kv_confine_allows(&tenancy, type, buf_slice(&frame));
+	yes = kv_confine_allows(&tenancy, type, buf_slice(&frame), &terms);
 	buf_release(&frame);
 	return yes;
 }
@@ -169,7 +170,7 @@ static void each_type_of_frame_has_its_rule(void)
 		for (size_t i = 0; i < COUNT(calls); i++)
 			ever |= allows(row, buf_slice(&calls[i]));
 		if (ever != (always || memchr(judged, (int)row, sizeof(judged))) ||
-		    kv_confine_allows(&tenancy, row, none) != always ||
+		    kv_confine_allows(&tenancy, row, none, &terms) != always ||
 		    allows(row, S("\xff")) != always)
 			CHECK_FAIL("frame %zu has another rule than this test knows", row);
 	}

@@ -26,7 +26,8 @@ type_line() { # type_line MACHINE COMMAND: a token goes to the next command
 type_steps() { # type_steps HEADING [STEPS [SED-SCRIPT]]
 	local line last=
 	awk -v heading="## $1" -v steps="${2:-.}" '/^#/ { here = $0 == heading; step = 0 } /^[0-9]\./ { step++ }
-		here && step ~ steps && sub(/^     */, "")' "$PAGE" | tee -a "$T/typed" | sed -E "${3:-}" | grep . >"$T/lines"
+		here && step ~ steps && sub(/^     */, "")' "$PAGE" | tee -a "$T/typed" |
+		sed 's/10\.0\.1\.1/10.0.0.2/' | sed -E "${3:-}" | grep . >"$T/lines"
 	echo 'end# ' >>"$T/lines"
 	while IFS= read -r -u 4 line; do
 		if [[ $line =~ ^[a-z0-9]+#\  ]]; then

@@ -109,12 +109,27 @@ static void an_offer_keeps_its_volumes_and_dates(void)
 	CHECK_STR_EQ(p.tenancy.paths, t.paths);
 }
 
+static void a_writer_keeps_its_rights(void)
+{
+	for (int claims = 0; claims < 2; claims++) {
+		struct kv_pass p = {.role = KV_ROLE_MOUNT, .tenancy = largest()};
+
+		p.tenancy.writes = true;
+		p.tenancy.claims = claims;
+		p = stored(p);
+		CHECK_TRUE(p.role == KV_ROLE_MOUNT && p.tenancy.writes);
+		CHECK_INT_EQ(p.tenancy.count, KV_TENANCY_VOLUMES);
+		CHECK_INT_EQ(p.tenancy.claims, claims);
+	}
+}
+
 static void any_other_form_stays_a_user(void)
 {
 	enum { NOBODY = 65534, A = VOLUME_FIRST << 4, B = A + 16 };
 	static const struct kv_export forms[] = {
 		{NOBODY, NOBODY, {A, 2}, 2, false, true, "\1/a"}, /* a tenant */
 		{0, NOBODY, {A, 2}, 2, false, true, "\1/a"},
+		{NOBODY, NOBODY - 3, {A, 2}, 2, false, true, "\1/a"},
 		{NOBODY, 0, {A, 2}, 2, false, true, "\1/a"},
 		{NOBODY, NOBODY, {A, 2}, 2, false, false, "\1/a"},
 		{NOBODY, NOBODY, {A, 2}, 2, false, true, "//a"},
@@ -141,6 +156,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(paths_match_by_whole_names),
 	CHECK_TEST(a_ninth_volume_is_refused),
 	CHECK_TEST(an_offer_keeps_its_volumes_and_dates),
+	CHECK_TEST(a_writer_keeps_its_rights),
 	CHECK_TEST(any_other_form_stays_a_user),
 };
 

@@ -133,6 +133,30 @@ static void only_the_owner_uses_an_id(void)
 	CHECK_OK(send_as((struct kv_identity){KV_ROLE_ADMIN, .pass = 0}, STRAY));
 }
 
+/* Under an id without a record, its claims and locks would outlast a revocation. */
+static void a_writing_tenant_needs_a_living_session(void)
+{
+	const struct kv_identity tenant = {KV_ROLE_MOUNT, .pass = 4, .tenant = true};
+	const uint64_t id = id_of(tenant);
+
+	txn_delete(&m, slice_str("1a"));
+	CHECK_OK(send_with(tenant, (struct tsm_request){id, .sequence = 2 * KV_READER_REPLIES_MAX}));
+	CHECK_INT_EQ(w.kind, KV_WARRANT_IF_ALIVE);
+	tsm_command_claim(&command, &(struct txn_claim){5, id, .sequence = 9}, 0);
+	CHECK_OK(judge(tenant));
+	CHECK_INT_EQ(w.kind, KV_WARRANT_IF_ALIVE);
+	tsm_command_cancel(&command, id, 1, ERR_INTERRUPTED);
+	CHECK_OK(judge(tenant));
+	CHECK_INT_EQ(w.kind, KV_WARRANT_IF_ALIVE);
+	tsm_command_close(&command, id);
+	CHECK_OK(judge(tenant));
+	CHECK_INT_EQ(w.kind, KV_WARRANT_GO);
+	txn_mini_reset(&m);
+	txn_delete(&m, record(id));
+	CHECK_OK(send_as(tenant, 0));
+	CHECK_INT_EQ(w.kind, KV_WARRANT_LEAVES);
+}
+
 static void only_the_owner_cancels(void)
 {
 	tsm_command_cancel(&command, id_of(mount), 1, ERR_INTERRUPTED);
@@ -305,6 +329,7 @@ static void only_admins_touch_snapshots(void)
 static const struct check_test tests[] = {
 	T(ids_rise_across_close_and_rescue),
 	T(only_the_owner_uses_an_id),
+	T(a_writing_tenant_needs_a_living_session),
 	T(only_the_owner_cancels),
 	T(owners_and_admins_end_sessions),
 	T(no_client_raises_the_floor),

@@ -12,6 +12,14 @@ access_pids=()
 crowd_pid=
 declare -A access_port=([tcp]=7410 [unix]=7420 [tls]=7430 [other]=7440) # plus the node's id
 
+access_enter() { # access_enter SECTION: runs it again in a network namespace, and is true only there
+	if [ -z "${ACCESS_ALONE:-}" ]; then
+		ACCESS_ALONE=1 unshare -n bash "$0" "$1" || problem "$1 failed"
+		return 1
+	fi
+	{ ip link set lo up && ip address add $ACCESS_HOST/32 dev lo; } || die "cannot set up the network"
+}
+
 access_with() { # access_with KIND COMMAND...: with the binary, keyring and addresses of that store
 	local kind=$1 host=$ACCESS_HOST PAXFS=$PAXFS port=${access_port[$1]}
 
@@ -84,13 +92,9 @@ section_access() {
 		skip "access needs root and the test programs; use: sudo make bench"
 		return
 	fi
-	if [ -z "${ACCESS_ALONE:-}" ]; then
-		store_down
-		ACCESS_ALONE=1 unshare -n bash "$0" access || problem "access failed"
-		return
-	fi
+	store_down
+	access_enter access || return 0
 	head_line "access: $NODES servers, 1 group, $ACCESS_SECONDS s each, rounds: $ACCESS_ROUNDS"
-	{ ip link set lo up && ip address add $ACCESS_HOST/32 dev lo; } || die "cannot set up the network"
 	: >"$OUT/access.txt"
 	mkfifo "$T/crowd"
 	for each in "${kinds[@]}"; do access_with "$each" access_up 1; done

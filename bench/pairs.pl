@@ -19,6 +19,8 @@ sub put {
 my @calls = (
 	['create 4K', $files, sub { put($_[0], 4096) }],
 	['write 1M', 1, sub { put("$_[0].large", 1 << 20) }],
+	['stat', $files, sub { stat $_[0] }],
+	['read 1M', 1, sub { open(my $f, '<', "$_[0].large") or return 0; sysread($f, my $data, 1 << 20) }],
 	['mkdir', $files, sub { mkdir "$_[0].d" }],
 	['rename', $files, sub { rename $_[0], "$_[0].new" }],
 	['unlink', $files, sub { unlink "$_[0].new" }],

@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access tls fs shared claims far large calls watchers wired day backup failover snapshots moves shard idle disks size (default: all but size, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access tls fs shared claims far large calls watchers confined wired day backup failover snapshots moves shard idle disks size (default: all but size, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -22,6 +22,7 @@ usage() {
 		large     large files: speed against the disk and MooseFS, CPU time, bytes written and read
 		calls     writes far into a file, deep paths, large directories, many mounts, slow syncs
 		watchers  -o notify: the delay of events, and what subscribers cost
+		confined  a mount that is confined to a volume, beside a trusted one
 		wired     hosts with links of their own: share of the link, waits and CPU time, beside MooseFS and GlusterFS
 		day       npm ci and dpkg -x, beside the other PEERS
 		backup    paxfs backup and restore, beside tar over a mount
@@ -53,6 +54,7 @@ usage() {
 		CALLS_PARTS  "$CALLS_PARTS"; CALLS_MOUNTS: mounts of the crowd (60)
 		CALLS_NAMES  sizes of the listed directories ("$CALLS_NAMES")
 		WATCHERS_PARTS  "$WATCHERS_PARTS"; more settings in bench/README.md
+		CONFINED_PAIRS  pairs of confined (200)
 		WIRED_PARTS  "$WIRED_PARTS"; more settings in bench/README.md
 		WIRED_PEERS  "$WIRED_PEERS"; WIRED_MBIT: of each link (100)
 		DAY_CACHE    where day keeps the packages that it downloads (BUILD/bench-cache)
@@ -336,6 +338,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/calls.sh"
 # shellcheck source=bench/watchers.sh
 . "$here/watchers.sh"
+# shellcheck source=bench/confined.sh
+. "$here/confined.sh"
 # shellcheck source=bench/wired.sh
 . "$here/wired.sh"
 # shellcheck source=bench/day.sh
@@ -364,11 +368,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost access tls fs shared claims far large calls watchers wired day backup failover snapshots moves shard idle disks)
+	sections=(kv txn paxos cost access tls fs shared claims far large calls watchers confined wired day backup failover snapshots moves shard idle disks)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | tls | fs | shared | claims | far | large | calls | watchers | wired | day | backup | failover | snapshots | moves | shard | idle | disks | size) ;;
+	kv | txn | paxos | cost | access | tls | fs | shared | claims | far | large | calls | watchers | confined | wired | day | backup | failover | snapshots | moves | shard | idle | disks | size) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -403,6 +407,7 @@ for s in "${sections[@]}"; do
 	large) section_large ;;
 	calls) section_calls ;;
 	watchers) section_watchers ;;
+	confined) section_confined ;;
 	wired) section_wired ;;
 	day) section_day ;;
 	backup) section_backup ;;

@@ -70,13 +70,9 @@ tls_table() { # tls_table NAME...
 
 section_tls() {
 	prepare_mounts || return
-	if [ -z "${ACCESS_ALONE:-}" ]; then
-		need_helper bigfile
-		ACCESS_ALONE=1 unshare -n bash "$0" tls || problem "tls failed"
-		return
-	fi
+	need_helper bigfile
+	access_enter tls || return 0
 	head_line "tls: $NODES servers, 1 group, $TLS_MIB MiB, rounds: $REPS"
-	{ ip link set lo up && ip address add "$ACCESS_HOST/32" dev lo; } || die "cannot set up the network"
 	: >"$OUT/tls.txt"
 	for _ in $(seq "$REPS"); do
 		[ -z "$OTHER_PAXFS" ] || PAXFS=$OTHER_PAXFS access_with tls tls_round paxfs-other

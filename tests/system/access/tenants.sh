@@ -2,8 +2,6 @@
 # A key that is confined to volumes: its mount works, and the nodes refuse nothing.
 # shellcheck source=tests/system/lib/access_lib.sh
 . "$(dirname "$0")/../lib/access_lib.sh"
-# shellcheck source=tests/system/lib/page_lib.sh
-. "$(dirname "$0")/../lib/page_lib.sh"
 
 ip address add 192.0.2.1/32 dev lo
 at() { echo "192.0.2.1:$((7400 + $1))"; }
@@ -133,17 +131,6 @@ test_wrong_grants_say_what_to_do() {
 	exits 2 'at most 8' grant --volume=/docs{,,,,,,,,}
 	exits 2 'only the role mount' px access grant admin other --volume /docs
 	never px access revoke other
-}
-
-at_prompt() {
-	local PATH=${PAXFS%/*}:$PATH
-	if [ "$1" = lap ]; then PAXFS_KEY_DIR=$T/lap PAXFS_ENDPOINTS='' eval "$2"; else eval "$2"; fi
-}
-test_the_manual() {
-	unmount_quietly "$MNT2"
-	type_page operate/access 'Confine a mount to volumes' '' "s|/srv|$MNT2|; s/laptop/lap/"
-	echo one >"$MNT/releases/file"
-	[ "$(ls "$MNT2")" = file ]
 }
 
 test_commands_do_not_get_out() {

@@ -61,6 +61,11 @@ test_watchers_has_its_rows() {
 	[ "$(grep -cE '^\| write_.* \| [0-9.]+ \| [0-9.]+ \(' "$T/out/watchers.md")" = 2 ]
 	left_nothing
 }
+test_confined_has_its_rows() {
+	CONFINED_PAIRS=4 bench confined
+	[ "$(grep -cE '^(rw|cache=close|cache=fsync) +(create 4K|read 1M) +[0-9.]+ \(' "$T/out/confined.txt")" = 6 ]
+	left_nothing
+}
 test_size_runs_each_step_and_finds_a_wrong_byte() {
 	case $(df --output=fstype "$T") in
 	*ext4 | *xfs) ;;

@@ -38,6 +38,9 @@
 #define PAXOS_SNAPSHOT_CHUNK (512u * 1024u)
 
 /* ---- names ---- */
+/* A confined mount writes no data beyond it. Whoever deletes a file lists its stripes in memory, and
+ * sends a request for each, so a forged list must stay short. */
+#define TENANT_FILE_SIZE_MAX (16ull << 40)
 #define FS_NAME_MAX         255u
 #define FS_SYMLINK_MAX      4095u
 #define FS_XATTR_NAME_MAX   255u

@@ -716,6 +716,11 @@ static inline bool fs__may_reach(const struct fs *fs, uint64_t number)
 	return !fs->o.volume.root || volume_of(number) == volume_of(fs->o.volume.root);
 }
 
+static inline uint64_t fs__write_end_max(const struct fs *fs)
+{
+	return (fs->live ? fs->live : fs)->o.volume.root ? TENANT_FILE_SIZE_MAX : FS_FILE_SIZE_MAX;
+}
+
 #define FS_READ_ONLY_CHECK(fs)                                                                     \
 	((fs)->o.read_only ? ERR_READ_ONLY : 0)
 

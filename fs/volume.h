@@ -18,7 +18,8 @@ int fs_volume_set(struct fs *fs, const struct fs_attr *a, struct volume_size quo
 
 /* Keeps d->of up to date, until d->stop or an interrupt. For kv_node_config.weigh_deleted. */
 void fs_volumes_weigh_deleted(struct kv_deleted *d);
-/* Joins the mounts until its duty ends, or an interrupt. For kv_node_config.janitor. */
-void fs_volumes_be_janitor(const struct kv_janitor *h);
+/* Joins the mounts until its duty ends, or an interrupt. True: it has finished the work of the last
+ * tenant. For kv_node_config.janitor. */
+bool fs_volumes_be_janitor(const struct kv_janitor *h);
 
 #endif

@@ -28,7 +28,7 @@ struct kv_volumes {			 /* large: not for a fiber's stack */
 enum kv_janitor_duty {
 	KV_JANITOR_STAYS,
 	KV_JANITOR_FINISHES, /* no tenant may write any more: it cleans up after the last one */
-	KV_JANITOR_LEAVES,	  /* the node is no longer the controller */
+	KV_JANITOR_LEAVES,   /* the node is no longer the controller, or no writer is listed */
 };
 
 struct kv_janitor { /* between the controller and its fiber that stands in for a trusted mount */

@@ -51,6 +51,7 @@ struct claim_place {
 	uint32_t changes;	  /* by programs, likewise */
 	uint32_t block_fetches;	  /* that are under way */
 	bool ending;		  /* the claim will not be HELD again */
+	bool is_shut_out;	  /* the nodes refuse the key, and so the release */
 	uint64_t serial;	  /* counts its claims */
 	uint64_t counted_serial;  /* the last claim under which the mount has counted the others */
 	uint64_t alone_serial;	  /* the last one under which there were none */

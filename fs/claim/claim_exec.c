@@ -61,6 +61,11 @@ static int refusal(const struct call *k)
 	return k->session != k->claims->fs->b.session ? ERR_SESSION : 0;
 }
 
+static int await_news(const struct call *k, struct claim_place *p)
+{
+	return p->is_shut_out ? ERR_ACCESS : fs__wait_until(&p->news, k->deadline_ns);
+}
+
 /* ---- in the store ---- */
 
 static int run_in_store(struct call *k, struct txn_result *r)
@@ -76,7 +81,7 @@ static int run_in_store(struct call *k, struct txn_result *r)
 		err = claim__await(c, c->queue.last, k->deadline_ns);
 	for (uint32_t i = 0; i < k->count; i++) /* a new claim waits for this request */
 		while (!err && k->places[i]->state != CLAIM_NONE && k->places[i]->ending)
-			err = fs__wait_until(&k->places[i]->news, k->deadline_ns);
+			err = await_news(k, k->places[i]);
 	if (!err)
 		err = refusal(k);
 	if (!err)
@@ -197,7 +202,7 @@ static int step(struct call *k, struct txn_result *r)
 		return !k->direct && take_missing(k) ? AGAIN : run_in_store(k, r);
 	if (!unready)
 		return run_in_overlay(k, r);
-	err = fs__wait_until(&unready->news, k->deadline_ns);
+	err = await_news(k, unready);
 	return err ? err : AGAIN;
 }
 

@@ -156,6 +156,21 @@ void claim__forget(struct claim_place *p)
 		fs->o.releasing(fs->o.session_ctx, p->number);
 }
 
+/* A refused key may be admitted again, so only the unmount gives up. Calls fail meanwhile. */
+static void release(struct claim_place *p, const struct txn_claim *claim)
+{
+	struct fs_claims *c = p->claims;
+	int err;
+
+	while (claim->sequence && !c->abandoned && !(p->is_shut_out && c->fs->closing) &&
+	       (err = c->store->release(c->store, claim)) != 0) {
+		p->is_shut_out = err == ERR_ACCESS;
+		fiber_cond_broadcast(&p->news);
+		(void)fiber_sleep(CLAIM_RETRY_NS);
+	}
+	p->is_shut_out = false;
+}
+
 static void claim_main(void *arg)
 {
 	struct claim_place *p = arg;
@@ -171,8 +186,7 @@ static void claim_main(void *arg)
 	CHECK(p->batch <= c->queue.landed);
 	claim__forget(p);
 	fiber_yield(); /* the watches go first */
-	while (claim.sequence && !c->abandoned && c->store->release(c->store, &claim) != 0)
-		(void)fiber_sleep(CLAIM_RETRY_NS);
+	release(p, &claim);
 	pause_for_others(p, answered_ns);
 	LIST_REMOVE(p, link);
 	c->fs->stats.claims--;

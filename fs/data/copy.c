@@ -172,7 +172,7 @@ static int check(const struct copy *c)
 		return ERR_IS_DIR;
 	if (c->from->node->seen.type != FS_T_FILE || c->to->node->seen.type != FS_T_FILE)
 		return ERR_INVAL;
-	return c->to_offset >= FS_FILE_SIZE_MAX ? ERR_FILE_TOO_BIG : 0;
+	return c->to_offset >= fs__write_end_max(c->to->fs) ? ERR_FILE_TOO_BIG : 0;
 }
 
 /* The source ends where it ends now: within one file, the copy may make it longer. */
@@ -183,7 +183,7 @@ static int clamp(struct copy *c)
 	if (err)
 		return err;
 	c->left = c->offset < c->rec.size ? u64_min(c->left, c->rec.size - c->offset) : 0;
-	c->left = u64_min(c->left, FS_FILE_SIZE_MAX - c->to_offset);
+	c->left = u64_min(c->left, fs__write_end_max(c->to->fs) - c->to_offset);
 	if (c->from->node == c->to->node && c->offset < c->to_offset + c->left &&
 	    c->to_offset < c->offset + c->left)
 		return ERR_INVAL;

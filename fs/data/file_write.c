@@ -262,7 +262,7 @@ static int cut_at_end(struct fs *fs, struct fs_node *n, uint64_t offset, struct 
 static int try_piece(struct fs_op *op, struct fs_node *n, uint64_t offset, struct slice *data,
 		     const struct fs_write_how *how)
 {
-	if (offset > FS_FILE_SIZE_MAX || data->len > FS_FILE_SIZE_MAX - offset)
+	if (offset > fs__write_end_max(op->fs) || data->len > fs__write_end_max(op->fs) - offset)
 		return ERR_FILE_TOO_BIG;
 	if (how->if_at_end && n->seen.size != offset)
 		return ERR_CONDITION;

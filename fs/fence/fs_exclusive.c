@@ -111,7 +111,8 @@ static void sweep(struct fs *fs, struct fs_task *t)
 		struct slice key = op.r.reads[0].items[i].key;
 		fs_ino dir = be64_get(key.p + key.len - sizeof(dir));
 
-		owner_key(fs, dir, &k);
+		k.len = 0;
+		fs__key_bytes(&k, key); /* a tenant may have written it with a wrong hash */
 		if (fs__inode_get(fs, dir, &rec) == ERR_STALE)
 			(void)fs__delete_record(fs, &k, TXN_FOR_RECORDS);
 	}

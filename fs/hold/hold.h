@@ -155,6 +155,7 @@ int hold__queue_read(struct fs *fs, struct fs_queue *q); /* zeros: there is none
 int hold__heir(struct fs *fs, uint64_t *session);
 void hold__mounts_release(struct hold_mounts *m);
 void hold__look_for_dead(struct fs *fs);
+int hold__take_over(struct fs *fs, uint64_t session); /* adopts its batches, and deletes its H */
 
 /* Scans the root's keys of a kind behind @after (may be NULL). false ends it. */
 typedef bool hold_scan_fn(void *ctx, const struct txn_item *it);

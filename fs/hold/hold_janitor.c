@@ -1,16 +1,55 @@
 /* The controller's stand-in for a trusted mount (README.md, "Tenants"). The usual fibers of a mount do
- * all its work. */
+ * most of its work. */
+#include "base/bytes.h"
 #include "fs/hold/hold.h"
 #include "fs/volume.h"
 
-#define LOOK_NS	  (100 * NS_PER_MS)
-#define REFUSED_NS (10 * NS_PER_S) /* a standby takes no record, and a session costs meta entries */
+#define LOOK_NS (100 * NS_PER_MS) /* at its duty */
+#define REST_NS (2 * NS_PER_S)	  /* outlasts the last requests of a revoked tenant */
+
+/* ---- batches and holds of ended sessions without an M: no cleaner would find them ---- */
+
+static bool note_session(void *sessions, const struct txn_item *it)
+{
+	struct hold_list *l = sessions;
+	uint64_t session = 0;
+	uint32_t count;
+
+	if (it->key.len == FS_KEY_HEAD + 16u)
+		session = be64_get(it->key.p + FS_KEY_HEAD + 8);
+	else if (it->key.len == FS_KEY_HEAD + 8u)
+		(void)fs__batch_decode(it->value, &session, &count);
+	for (uint32_t i = 0; session && i < l->count; i++)
+		if (l->v[i] == session)
+			return true;
+	if (session)
+		hold__add(l, session);
+	return true;
+}
+
+static int take_strays(struct fs *fs)
+{
+	struct hold_list all = {0}, known = {0};
+	int err = hold__scan(fs, FS_KIND_QUEUE, NULL, false, note_session, &all);
+
+	if (!err)
+		err = hold__scan(fs, FS_KIND_HOLD, NULL, true, note_session, &all);
+	hold__add_all(&known, &all);
+	if (!err && all.count > 0)
+		err = hold__forget_strays(fs, &known);
+	for (uint32_t i = 0; !err && i < all.count; i++)
+		if (known.v[i] == 0)
+			err = hold__take_over(fs, all.v[i]);
+	hold__release(&known);
+	hold__release(&all);
+	return err;
+}
 
 /* A tenant's M names a cleaner, and so does a dead mount's until its sweep has ended. */
 static bool has_work(struct fs *fs)
 {
 	struct hold_mounts m = {0};
-	bool any = hold__mounts_read(fs, &m) != 0;
+	bool any = hold__mounts_read(fs, &m) != 0 || hold__backlog(fs) > 0;
 
 	for (uint32_t i = 0; i < m.count; i++)
 		any |= m.v[i].rec.cleaner != 0;
@@ -18,33 +57,48 @@ static bool has_work(struct fs *fs)
 	return any;
 }
 
-/* False: the duty has changed, or an interrupt has come. */
-static bool rest(const struct kv_janitor *h, uint64_t ns)
-{
-	enum kv_janitor_duty duty = h->duty(h->node);
+/* ---- its life ---- */
 
-	for (uint64_t slept = 0; slept < ns; slept += LOOK_NS)
-		if (duty == KV_JANITOR_LEAVES || fiber_sleep(LOOK_NS) != 0 || h->duty(h->node) != duty)
+/* False: it must leave. It returns early if its duty changes. */
+static bool rest(const struct kv_janitor *j, uint64_t ns)
+{
+	enum kv_janitor_duty duty = j->duty(j->node);
+
+	for (uint64_t slept = 0; slept < ns && j->duty(j->node) == duty; slept += LOOK_NS)
+		if (duty == KV_JANITOR_LEAVES || fiber_sleep(LOOK_NS) != 0)
 			return false;
-	return true;
+	return j->duty(j->node) != KV_JANITOR_LEAVES;
 }
 
-void fs_volumes_be_janitor(const struct kv_janitor *h)
+static bool serve(const struct kv_janitor *j, struct fs *fs)
+{
+	bool is_done = false;
+
+	while (!is_done && !fs->replaced && !fs->holds->lost) {
+		bool finishes = j->duty(j->node) == KV_JANITOR_FINISHES;
+
+		if (!rest(j, finishes ? REST_NS : HOLD_LOOK_NS))
+			break;
+		is_done = take_strays(fs) == 0 && finishes && !has_work(fs);
+	}
+	return is_done && j->duty(j->node) == KV_JANITOR_FINISHES;
+}
+
+/* A standby takes no record. The janitor waits there, because each new session costs log entries. */
+bool fs_volumes_be_janitor(const struct kv_janitor *j)
 {
 	struct fs_backend b;
-	struct fs *fs;
+	struct fs *fs = NULL;
 	struct msg m;
+	bool is_done;
 	int err;
 
-	CHECK(kv_client_id(h->client) != 0);
-	fs_backend_kv(&b, h->client, h->env, h->fibers);
-	while ((err = fs_open(&b, NULL, &fs, &m)) == ERR_READ_ONLY && rest(h, REFUSED_NS))
-		fs_backend_kv(&b, h->client, h->env, h->fibers);
-	if (err)
-		return;
-	while (!fiber_interrupted() && !fs->replaced &&
-	       (h->duty(h->node) == KV_JANITOR_STAYS ||
-		(h->duty(h->node) == KV_JANITOR_FINISHES && has_work(fs))))
-		(void)rest(h, HOLD_RETRY_NS);
+	CHECK(kv_client_id(j->client) != 0);
+	do {
+		fs_backend_kv(&b, j->client, j->env, j->fibers);
+		err = fs_open(&b, NULL, &fs, &m);
+	} while (err == ERR_READ_ONLY && rest(j, HOLD_LOOK_NS));
+	is_done = !err && serve(j, fs);
 	fs_close(fs);
+	return is_done;
 }

@@ -208,11 +208,13 @@ static bool gather(void *ctx, const struct txn_item *it)
 	return true;
 }
 
-static int drop_holds_of(struct fs *fs, uint64_t session)
+int hold__take_over(struct fs *fs, uint64_t session)
 {
 	struct gathering g = {.session = session};
-	int err = hold__scan(fs, FS_KIND_HOLD, NULL, true, gather, &g);
+	int err = hold__adopt(fs, session);
 
+	if (!err)
+		err = hold__scan(fs, FS_KIND_HOLD, NULL, true, gather, &g);
 	if (!err && g.inos.count > 0)
 		err = hold__let_go(fs, &g.inos, session);
 	hold__release(&g.inos);
@@ -508,9 +510,7 @@ static int take_dead(struct sweep *s, const struct hold_mount *o)
 	if (o->rec.cleaner != s->fs->holds->session)
 		err = set_cleaner(s->fs, o->session, o->rec.cleaner, false);
 	if (!err)
-		err = hold__adopt(s->fs, o->session);
-	if (!err)
-		err = drop_holds_of(s->fs, o->session);
+		err = hold__take_over(s->fs, o->session);
 	if (!err)
 		hold__add(&s->dead, o->session);
 	return err;

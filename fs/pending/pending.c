@@ -210,7 +210,7 @@ static bool write_may_wait(const struct fs_file *f, uint64_t offset, size_t len,
 			   const struct fs_write_how *how)
 {
 	return !how->through && !how->append && !how->within && !how->sparse &&
-	       offset <= FS_FILE_SIZE_MAX - len && may_wait(f->fs, f->node, len);
+	       offset <= fs__write_end_max(f->fs) - len && may_wait(f->fs, f->node, len);
 }
 
 int fs__pending_write(struct fs_file *f, uint64_t epoch, uint64_t offset, struct slice data,

@@ -101,7 +101,7 @@ struct kv_node_config {
 
 	bool quotas; /* as controller, it sums the use of volumes; tests may leave it off */
 	void (*weigh_deleted)(struct kv_deleted *d); /* with `quotas`; may be NULL */
-	void (*janitor)(const struct kv_janitor *j); /* writing tenants need it; may be NULL */
+	bool (*janitor)(const struct kv_janitor *j); /* writing tenants need it; may be NULL */
 
 	/* For measuring what each idea is worth (docs/internals/costs.md). */
 	bool no_batching;      /* one command for each entry */

@@ -266,6 +266,7 @@ struct kv_replica_load {
 	uint64_t queued_commands, queued_bytes, queued_reads; /* now */
 	uint64_t imported; /* bytes so far of a shard that moves to this group */
 	uint64_t unapplied_bytes, prepared_bytes; /* that the engine has yet to store */
+	uint64_t kept_bytes; /* of memory, for undecided transactions, their locks, and replies */
 	uint64_t starved_ns; /* when it last refused its leader's entries for a full disk; or 0 */
 };
 struct kv_replica_load kv_replica_load(const struct kv_replica *r);

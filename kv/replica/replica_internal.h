@@ -119,7 +119,7 @@ struct kv_replica {
 	bool holds_idly;	/* ... and none of its commands frees a lock */
 	uint64_t contended_until_ns;
 	bool pinned; /* the group has a part of a snapshot */
-	uint64_t imported, prepared_bytes, starved_ns; /* see struct kv_replica_load */
+	uint64_t imported, prepared_bytes, kept_bytes, starved_ns; /* see struct kv_replica_load */
 	uint32_t batch_bytes_max;
 	struct counted *lent; /* see kv_replica_lend */
 	bool no_batching, no_pipelining;

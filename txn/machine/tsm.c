@@ -239,12 +239,14 @@ int txn__command_keep(struct tsm *t, struct counted_slice *s, struct slice bytes
 	int err = counted_slice_keep(s, bytes, t->lent, t->slack < SLACK_MAX ? ENTRY_SIZE_MAX : 0);
 
 	t->slack += counted_slice_slack(s);
+	t->stats.kept_bytes += s->bytes.len;
 	return err;
 }
 
 void txn__command_drop(struct tsm *t, struct counted_slice *s)
 {
 	t->slack -= counted_slice_slack(s);
+	t->stats.kept_bytes -= s->bytes.len;
 	counted_slice_release(s);
 }
 

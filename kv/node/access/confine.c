@@ -83,32 +83,35 @@ static bool is_for_readers(struct slice key, struct slice to)
 	       confine__is_meta(KV_KEY_INODES, key, to) || is_catalog(key, to);
 }
 
-static bool is_for_writers(const struct kv_tenancy *t, struct slice key, struct slice to)
+/* A read may lock the H of all volumes, so it counts as further from the files than a write. */
+static unsigned areas_of_read(const struct kv_tenancy *t, struct slice key, struct slice to)
 {
-	return confine__is_shared(FS_KIND_HOLD, key, to) ||
-	       confine__is_shared(FS_KIND_QUEUE, key, to) ||
-	       confine__is_meta(KV_KEY_LOCK_WAIT, key, to) ||
-	       (to.len == 0 && confine__is_own_exclusive(t, key));
-}
-
-static enum confine_area area_of_read(const struct kv_tenancy *t, struct slice key, struct slice to)
-{
-	if (confine__is_own(t, key, to) || (t->writes && confine__is_meta(KV_KEY_RENAME, key, to)))
+	if (confine__is_own(t, key, to))
 		return AREA_FILES;
-	if (is_for_readers(key, to) || (t->writes && is_for_writers(t, key, to)))
+	if (is_for_readers(key, to))
 		return AREA_RECORDS;
-	return t->writes && confine__is_shared(FS_KIND_MOUNT, key, to) ? AREA_MOUNTS : AREA_NONE;
+	if (!t->writes)
+		return AREA_NONE;
+	if (confine__is_meta(KV_KEY_RENAME, key, to) || confine__is_meta(KV_KEY_LOCK_WAIT, key, to))
+		return AREA_FILES;
+	if (confine__is_shared(FS_KIND_HOLD, key, to))
+		return AREA_HOLDS | AREA_MOUNTS;
+	if (confine__is_shared(FS_KIND_MOUNT, key, to))
+		return AREA_MOUNTS;
+	if (confine__is_shared(FS_KIND_QUEUE, key, to))
+		return AREA_QUEUE;
+	return to.len == 0 && confine__is_own_exclusive(t, key) ? AREA_RECORDS : AREA_NONE;
 }
 
-static bool names(struct confine_trial *j, enum confine_area area)
+static bool names(struct confine_trial *j, unsigned areas)
 {
-	j->areas |= area;
-	return area != AREA_NONE;
+	j->areas |= areas;
+	return areas != AREA_NONE;
 }
 
 static bool may_read(struct confine_trial *j, struct slice key, struct slice to)
 {
-	return names(j, area_of_read(j->tenancy, key, to));
+	return names(j, areas_of_read(j->tenancy, key, to));
 }
 
 /* ---- parts ---- */
@@ -180,14 +183,19 @@ static int check_part(void *trial, const struct txn_mini *m)
 	return ok ? 0 : ERR_ACCESS;
 }
 
-/* A writer can keep its files locked. A request that waits for them, or for its other parts, would
- * hold up renewals or new files everywhere if it also named a shared record. */
+static bool stays_within(const struct confine_trial *j, unsigned areas)
+{
+	return !(j->areas & ~areas);
+}
+
+/* A writer can keep its files locked, and a request that waits holds up all who come behind it. One
+ * with several parts may also wait with its locks held. */
 static bool holds_up_nobody(const struct confine_trial *j, bool has_one_part)
 {
-	if (!j->tenancy->writes || j->areas <= (AREA_FILES | AREA_HOLD))
+	if (!j->tenancy->writes || stays_within(j, AREA_FILES | AREA_HOLDS))
 		return true;
-	return has_one_part && !(j->areas & AREA_FILES) &&
-	       !(j->areas & AREA_HOLD && j->areas & AREA_RECORDS);
+	return has_one_part && (stays_within(j, AREA_HOLDS | AREA_MOUNTS) ||
+				stays_within(j, AREA_MOUNTS | AREA_QUEUE) || j->areas == AREA_RECORDS);
 }
 
 /* ---- the bodies of calls on a group ---- */
@@ -362,6 +370,7 @@ bool kv_confine_allows(const struct kv_tenancy *t, uint8_t type, struct slice bo
 	if (!allows_frame(&j, type, body))
 		return false;
 	*terms = j.terms;
+	terms->is_bookkeeping = j.areas == AREA_RECORDS;
 	return true;
 }
 

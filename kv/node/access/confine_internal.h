@@ -8,13 +8,15 @@
 #define NUMBER_END     KEY_KIND_AT /* bytes of a key: place and number */
 #define DATA_ID_OFFSET 72u	   /* in an inode (fs/format.h) */
 
-/* What a span belongs to. A writer's request may combine only neighbours in this list. */
+/* What a span belongs to. A writer's request may combine only neighbours in this list, and shared
+ * records with nothing. */
 enum confine_area {
-	AREA_NONE = 0,	  /* the tenant may not name it */
-	AREA_FILES = 1,	  /* a writer can keep these locked */
-	AREA_HOLD = 2,	  /* a change of an H record; it goes with one of a G, or of an M */
-	AREA_MOUNTS = 4,  /* any use of an M record */
-	AREA_RECORDS = 8, /* any other use of a shared record */
+	AREA_NONE = 0,	/* the tenant may not name it */
+	AREA_FILES = 1, /* a writer can keep these locked */
+	AREA_HOLDS = 2,
+	AREA_MOUNTS = 4,
+	AREA_QUEUE = 8,
+	AREA_RECORDS = 16, /* renewals and new files everywhere wait for these */
 };
 
 struct confine_trial { /* of one frame */

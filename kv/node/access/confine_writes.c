@@ -9,8 +9,8 @@
 #define PARENT_OFFSET 96u
 #define DENTRY_SIZE   10u
 #define TIES	      128u /* the low bits of a name's hash are left to its tie */
-#define CHUNKS	      (1u << 15) /* of stripes, in the largest file */
-#define CHUNK_SIZE    512u
+#define CHUNK_SIZE    512u /* bytes of an S record */
+#define CHUNKS	      (TENANT_FILE_SIZE_MAX / STRIPE_SIZE / (8 * CHUNK_SIZE))
 #define REAP_SIZE     24u
 #define BATCH_MAX     1024u	 /* orphans */
 #define NUMBERS_MAX   (3u * 1024u) /* that a mount reserves at once */
@@ -143,8 +143,8 @@ static bool is_key(struct slice key, bool of_root)
 	case FS_KIND_LOCK: return rest.len == 0;
 	case FS_KIND_DENTRY: return is_name(rest);
 	case FS_KIND_XATTR: return is_text(rest);
-	case FS_KIND_BLOCK: return !of_root && rest.len == 8;
-	case FS_KIND_STRIPES: return !of_root && rest.len == 8 && be64_get(rest.p) < CHUNKS;
+	case FS_KIND_BLOCK:
+	case FS_KIND_STRIPES: return !of_root && rest.len == 8;
 	case FS_KIND_REAP:
 		return !of_root && rest.len == 1 && *rest.p >= FS_REAP_INODE &&
 		       *rest.p <= FS_REAP_STAGED;
@@ -159,7 +159,8 @@ static bool allows_value(struct confine_trial *j, const struct txn_mut *u, uint3
 	case FS_KIND_DENTRY: return allows_dentry(j, u, volume);
 	case FS_KIND_BLOCK: return allows_block(u);
 	case FS_KIND_STRIPES:
-		return (u->kind == TXN_PUT || u->kind == TXN_OR) && u->value.len <= CHUNK_SIZE;
+		return (u->kind == TXN_PUT || u->kind == TXN_OR) && u->value.len <= CHUNK_SIZE &&
+		       be64_get(u->key.p + TXN_KEY_HEAD) < CHUNKS;
 	case FS_KIND_REAP: return puts_bytes(u, REAP_SIZE) || changes_field(u);
 	default: return u->kind == TXN_PUT || u->kind == TXN_SET;
 	}
@@ -182,11 +183,11 @@ static bool allows_file(struct confine_trial *j, const struct txn_mut *u)
 
 /* ---- the queue of orphans ---- */
 
-/* Does @m have the condition that @key begins with @value? */
-static bool expects(const struct txn_mini *m, struct slice key, uint64_t value)
+/* Does @m have the condition that @key has the word @value at @offset? */
+static bool expects(const struct txn_mini *m, struct slice key, unsigned offset, uint64_t value)
 {
 	for (const struct txn_cond *c = m->conds; c < m->conds + m->cond_count; c++)
-		if (c->kind == TXN_FIELD && c->field.offset == 0 && c->field.width == 8 &&
+		if (c->kind == TXN_FIELD && c->field.offset == offset && c->field.width == 8 &&
 		    le64_get(c->value.p) == value && slice_eq(c->key, key))
 			return true;
 	return false;
@@ -203,7 +204,7 @@ static uint64_t new_batch(const struct txn_mini *m)
 	const struct txn_mut *u = m->muts;
 
 	if (u->key.len != TXN_KEY_HEAD || !confine__is_shared(FS_KIND_QUEUE, u->key, u->to) ||
-	    !is_word(u, TXN_SET, 0) || !expects(m, u->key, le64_get(u->value.p) - 1))
+	    !is_word(u, TXN_SET, 0) || !expects(m, u->key, 0, le64_get(u->value.p) - 1))
 		return 0;
 	return le64_get(u->value.p);
 }
@@ -227,21 +228,37 @@ static bool lists_own_orphans(struct confine_trial *j, struct slice batch)
 	return true;
 }
 
+/* Another tenant could not finish the batch. */
+static bool may_own(const struct confine_trial *j, const struct txn_mini *m, struct slice batch)
+{
+	uint8_t mount[TXN_KEY_HEAD + 8] = {[NUMBER_END - 1] = 1, FS_KIND_MOUNT};
+
+	be64_put(mount + TXN_KEY_HEAD, le64_get(batch.p));
+	return le64_get(batch.p) == j->client || expects(m, slice_of(mount, sizeof(mount)), 8, 0);
+}
+
 static bool allows_batch(struct confine_trial *j, const struct txn_mini *m, const struct txn_mut *u)
 {
 	uint64_t number = be64_get(u->key.p + TXN_KEY_HEAD);
+	bool is_new = number != 0 && number == new_batch(m);
 
-	if (number != 0 && number == new_batch(m))
-		return u->kind == TXN_DELETE || (u->kind == TXN_PUT && lists_own_orphans(j, u->value));
-	return (u->kind == TXN_DELETE || is_word(u, TXN_SET, 0)) && expects(m, u->key, j->client);
+	if (!is_new && !expects(m, u->key, 0, j->client))
+		return false;
+	if (u->kind == TXN_PUT)
+		return is_new && lists_own_orphans(j, u->value) && may_own(j, m, u->value);
+	return u->kind == TXN_DELETE || (is_word(u, TXN_SET, 0) && may_own(j, m, u->value));
 }
 
-/* Nobody gives a tenant the batches of other volumes, because its M names a cleaner. */
+/* Nobody gives a tenant the batches of other volumes, because its M names a cleaner. `fsck --repair`
+ * may make a cursor the head, which must not wrap. */
 static bool allows_mount(const struct confine_trial *j, const struct txn_mut *u)
 {
-	return be64_get(u->key.p + TXN_KEY_HEAD) == j->client &&
-	       (u->kind == TXN_DELETE || is_word(u, TXN_MAX, 0) ||
-		(puts_bytes(u, 16) && le64_get(u->value.p + 8) == FS_CLEANER_OF_TENANT));
+	if (be64_get(u->key.p + TXN_KEY_HEAD) != j->client)
+		return false;
+	if (puts_bytes(u, 16))
+		return le64_get(u->value.p) <= INT64_MAX &&
+		       le64_get(u->value.p + 8) == FS_CLEANER_OF_TENANT;
+	return u->kind == TXN_DELETE || (is_word(u, TXN_MAX, 0) && u->number <= INT64_MAX);
 }
 
 /* It may delete the H of its former sessions. */
@@ -307,13 +324,13 @@ enum confine_area confine__write(struct confine_trial *j, const struct txn_mini 
 	if (confine__is_own(j->tenancy, u->key, u->to))
 		return allows_file(j, u) ? AREA_FILES : AREA_NONE;
 	if (is_record(u, FS_KIND_HOLD, 16))
-		return allows_hold(j, u) ? AREA_HOLD : AREA_NONE;
+		return allows_hold(j, u) ? AREA_HOLDS : AREA_NONE;
 	if (is_record(u, FS_KIND_MOUNT, 8))
 		return allows_mount(j, u) ? AREA_MOUNTS : AREA_NONE;
 	if (is_record(u, FS_KIND_QUEUE, 0))
-		return allows_head(m, u) ? AREA_RECORDS : AREA_NONE;
+		return allows_head(m, u) ? AREA_QUEUE : AREA_NONE;
 	if (is_record(u, FS_KIND_QUEUE, 8))
-		return allows_batch(j, m, u) ? AREA_RECORDS : AREA_NONE;
+		return allows_batch(j, m, u) ? AREA_QUEUE : AREA_NONE;
 	if (is_named(u, KV_KEY_LOCK_WAIT, 24))
 		return allows_wait(j, u) ? AREA_FILES : AREA_NONE;
 	if (is_named(u, KV_KEY_RENAME, 0)) /* only its version counts */

@@ -1,37 +1,39 @@
 /* While a tenant may write, meta's leader joins the mounts (fs/hold/README.md, "Tenants"). */
+#include "base/check.h"
 #include "kv/node/node_internal.h"
 
 #define SESSION_NAME "controller, for confined mounts"
 
-static bool leads(const struct kv_node *n)
-{
-	return !n->stopping && n->group_count > 0 && kv_replica_serving(n->list[0]->replica);
-}
-
-static bool has_writer(const struct kv_access *a)
-{
-	for (const struct kv_pass *p = a->passes; p < a->passes + a->pass_count; p++)
-		if (p->tenancy.writes && p->state != KV_PASS_REVOKED)
-			return true;
-	return false;
-}
-
 static enum kv_janitor_duty duty_of(void *node)
 {
 	const struct kv_node *n = node;
+	const struct kv_access *a = &n->roster.access;
+	enum kv_janitor_duty duty = KV_JANITOR_LEAVES;
 
-	if (!leads(n))
-		return KV_JANITOR_LEAVES;
-	return has_writer(&n->roster.access) ? KV_JANITOR_STAYS : KV_JANITOR_FINISHES;
+	if (n->stopping || n->group_count == 0 || !kv_replica_serving(n->list[0]->replica))
+		return duty;
+	for (const struct kv_pass *p = a->passes; p < a->passes + a->pass_count; p++) {
+		if (p->tenancy.writes && p->state != KV_PASS_REVOKED)
+			return KV_JANITOR_STAYS;
+		if (p->tenancy.writes)
+			duty = KV_JANITOR_FINISHES;
+	}
+	return duty;
 }
 
 static void janitor_main(struct kv_node *n, struct kv_client *c)
 {
-	n->cfg.janitor(&(struct kv_janitor){c, n->env, loop_fibers(n->loop), duty_of, n});
+	CHECK(n->cfg.janitor);
+	n->sessions.has_tidied =
+		n->cfg.janitor(&(struct kv_janitor){c, n->env, loop_fibers(n->loop), duty_of, n});
 }
 
+/* A new leader cannot know whether its predecessor has finished. */
 void kv__janitor_tend(struct kv_node *n)
 {
-	if (n->cfg.janitor && duty_of(n) == KV_JANITOR_STAYS)
+	enum kv_janitor_duty duty = n->cfg.janitor ? duty_of(n) : KV_JANITOR_LEAVES;
+
+	n->sessions.has_tidied &= duty == KV_JANITOR_FINISHES;
+	if (duty != KV_JANITOR_LEAVES && !n->sessions.has_tidied)
 		kv__chore_start_as(n, &n->sessions.janitor, janitor_main, SESSION_NAME);
 }

@@ -12,6 +12,7 @@
 
 #define KV_IDS_AHEAD_MAX       65536u /* beyond the last id of which a node knows: it asks meta */
 #define KV_NUMBERS_AHEAD_MAX   (1u << 24) /* the same for the inode numbers that a tenant writes */
+#define KV_KEPT_BYTES_MAX      (2ull * TXN_LARGE_BYTES_MAX) /* of all replicas; then tenants wait */
 #define KV_READER_SESSIONS_MAX 256u   /* of one pass; it may open so many at once, then one a second */
 #define KV_PACES	       251u   /* passes with the same remainder share one */
 #define KV_LEAVERS_MAX	       64u    /* then the oldest one is left to its patience */
@@ -46,7 +47,9 @@ struct node_sessions {
 	uint64_t issued; /* meta's count is at least this */
 	uint64_t counter; /* and so is its counter of inode numbers */
 	bool lacks_counter; /* a tenant waits for a newer one */
+	uint64_t kept_bytes, summed_ns; /* of all replicas, and when it was summed */
 	uint64_t pace_ns[KV_PACES];
+	bool has_tidied; /* the janitor has finished since this node began to lead */
 
 	/* node_bury.c */
 	struct env_timer look_timer;

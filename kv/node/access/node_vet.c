@@ -107,13 +107,31 @@ static int inquire(struct kv_node *n, struct node_inquiry *q, uint64_t id, bool 
 
 /* ---- calls ---- */
 
+/* A tenant can leave transactions undecided, and replies unacknowledged, until its session ends. */
+static bool lacks_memory(struct kv_node *n, uint64_t now_ns)
+{
+	struct node_sessions *s = &n->sessions;
+
+	if (now_ns >= s->summed_ns + ROUND_NS) {
+		s->summed_ns = now_ns;
+		s->kept_bytes = 0;
+		for (uint32_t i = 0; i < n->group_count; i++)
+			s->kept_bytes += kv_replica_load(n->list[i]->replica).kept_bytes;
+	}
+	return s->kept_bytes > KV_KEPT_BYTES_MAX;
+}
+
 /* A repair or a rescue raises the counter to the highest number, and a commit raises the clocks to its
  * stamp. Neither ever falls again. */
-static int check_tenant(struct kv_node *n, const struct node_conn *conn, struct kv_replica *r)
+static int check_tenant(struct kv_node *n, const struct node_conn *conn, struct kv_replica *r,
+			const struct kv_warrant *w)
 {
 	const struct kv_confine_terms *t = &conn->terms;
 	struct kv_time now = kv__now(n);
 
+	if (w->kind == KV_WARRANT_IF_ALIVE && (!t->is_bookkeeping || w->piles_up) &&
+	    lacks_memory(n, now.mono_ns))
+		return ERR_BUSY;
 	if (t->counter > n->sessions.counter + KV_NUMBERS_AHEAD_MAX) {
 		n->sessions.lacks_counter = true;
 		kv__chore_start(n, &n->sessions.inquirer, answer_all);
@@ -225,7 +243,7 @@ bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_reque
 	if (!err)
 		err = check_terms(n, conn, q->group, &w);
 	if (!err && conn->identity.tenant)
-		err = check_tenant(n, conn, n->groups[q->group]->replica);
+		err = check_tenant(n, conn, n->groups[q->group]->replica, &w);
 	if (err == ERR_ACCESS)
 		kv__refuse(n, c, w.foreign ? KV_REFUSED_SESSION : KV_REFUSED_ROLE);
 	else if (err)

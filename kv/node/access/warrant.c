@@ -172,8 +172,8 @@ static int check_request(struct hearing *h)
 		return err;
 	h->warrant.kind = KV_WARRANT_IF_ALIVE;
 	err = q->part.len ? tsm_part_show(q->part, check_meta, h) : check_plain(h);
-	if (h->who.role < KV_ROLE_MOUNT && q->client &&
-	    q->sequence - q->mark > KV_READER_REPLIES_MAX) {
+	h->warrant.piles_up = q->client && q->sequence - q->mark > KV_READER_REPLIES_MAX;
+	if (h->who.role < KV_ROLE_MOUNT && h->warrant.piles_up) {
 		h->warrant.kind = KV_WARRANT_IGNORE;
 		h->warrant.status = ERR_BUSY; /* the client tries again, with a later mark */
 	}

@@ -22,6 +22,7 @@ struct kv_warrant {
 	enum kv_warrant_kind kind;
 	uint64_t id; /* that the command concerns */
 	int status;
+	bool piles_up; /* its session has more than KV_READER_REPLIES_MAX unacknowledged requests */
 	bool foreign; /* after an error: the id is not the caller's */
 };
 

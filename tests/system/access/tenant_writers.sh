@@ -59,6 +59,17 @@ test_programs_write_in_each_mode() {
 	px fsck
 }
 
+test_data_ends_at_16_tib() {
+	local options
+	for options in rw cache=close cache=fsync; do
+		mount_as fast $options
+		dd if=/dev/zero of="$MNT2/far" bs=1 count=1 seek=$((2 ** 44 - 1)) conv=fsync
+		exits 1 'File too large' dd if=/dev/zero of="$MNT2/far" bs=1 count=1 seek=$((2 ** 44))
+		rm "$MNT2/far"
+	done
+	no_refusals
+}
+
 test_cache_fsync_needs_its_right() {
 	unmount_quietly "$MNT2"
 	exits 1 'may not use cache=fsync.*--cache-fsync' as shop px mount "$EP" "$MNT2" -o cache=fsync
@@ -134,7 +145,9 @@ test_revoking_ends_its_writes_and_claims() {
 	kill -CONT "$(pid_of tenant)"
 	until_true 20 gone "$(pid_of writer)"
 	stat -c '%n %y' "$V"/busy/* | diff "$T/before" -
-	umount -l "$MNT2"
+	exits 1 'Permission denied' timeout 20 cat "$MNT2/busy/0"
+	umount "$MNT2"
+	until_true 30 gone "$(pid_of tenant)"
 }
 
 test_the_controller_leaves_after_the_last_writer() {

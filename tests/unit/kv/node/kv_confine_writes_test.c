@@ -202,7 +202,7 @@ static void keys_have_their_kind_place_and_length(void)
 
 static void values_have_their_size(void)
 {
-	const uint64_t chunks = FS_FILE_SIZE_MAX / STRIPE_SIZE / FS_STRIPES_PER_CHUNK;
+	const uint64_t chunks = TENANT_FILE_SIZE_MAX / STRIPE_SIZE / FS_STRIPES_PER_CHUNK;
 
 	EXPECT(true, txn_put(&m, key(FILE_, 'B', S(ZEROS)), zeros(BLOCK_SIZE)));
 	EXPECT(false, txn_put(&m, key(FILE_, 'B', S(ZEROS)), zeros(BLOCK_SIZE + 1)));
@@ -346,18 +346,18 @@ static void append(uint64_t old_head, uint64_t head, uint64_t number, struct sli
 
 static void batches_are_only_appended(void)
 {
-	EXPECT(true, append(4, 5, 5, record(16, 99, FILE_)));
-	EXPECT(false, append(4, 4, 4, record(16, 99, FILE_)));
-	EXPECT(false, append(4, 6, 6, record(16, 99, FILE_)));
-	EXPECT(false, append(4, 5, 4, record(16, 99, FILE_)));
-	EXPECT(false, append(4, 5, 6, record(16, 99, FILE_)));
-	EXPECT(false, append(4, 5, 5, record(16, 99, OUTSIDE)));
-	EXPECT(false, append(4, 5, 5, record(16, 99, ROOT)));
-	EXPECT(false, append(4, 5, 5, record(24, 99, FILE_)));
-	EXPECT(false, append(4, 5, 5, record(8, 99, FILE_)));
-	EXPECT(false, append(4, 5, 5, record(16, 99, FILE_)); txn_set_u64(&m, QUEUE, FS_F_HEAD, 1));
+	EXPECT(true, append(4, 5, 5, record(16, SESSION, FILE_)));
+	EXPECT(false, append(4, 4, 4, record(16, SESSION, FILE_)));
+	EXPECT(false, append(4, 6, 6, record(16, SESSION, FILE_)));
+	EXPECT(false, append(4, 5, 4, record(16, SESSION, FILE_)));
+	EXPECT(false, append(4, 5, 6, record(16, SESSION, FILE_)));
+	EXPECT(false, append(4, 5, 5, record(16, SESSION, OUTSIDE)));
+	EXPECT(false, append(4, 5, 5, record(16, SESSION, ROOT)));
+	EXPECT(false, append(4, 5, 5, record(24, SESSION, FILE_)));
+	EXPECT(false, append(4, 5, 5, record(8, SESSION, FILE_)));
+	EXPECT(false, append(4, 5, 5, record(16, SESSION, FILE_)); txn_set_u64(&m, QUEUE, FS_F_HEAD, 1));
 	EXPECT(false, txn_set_u64(&m, QUEUE, FS_F_HEAD, 5));
-	EXPECT(false, txn_put(&m, SHARED('Q', 0), record(16, 99, FILE_)));
+	EXPECT(false, txn_put(&m, SHARED('Q', 0), record(16, SESSION, FILE_)));
 	EXPECT(false, txn_if_field_u64(&m, QUEUE, FS_F_CHANGES, 4); txn_set_u64(&m, QUEUE, FS_F_HEAD, 5));
 	EXPECT(false, txn_if_field_u64(&m, SHARED('M', SESSION), FS_F_CURSOR, 4);
 	       txn_set_u64(&m, QUEUE, FS_F_HEAD, 5));
@@ -375,17 +375,33 @@ static void the_queue_is_made_only_once(void)
 	EXPECT(false, txn_put(&m, QUEUE, record(16, 0, 1)));
 }
 
+static void give_away(uint64_t to, uint64_t cleaner)
+{
+	txn_if_field_u64(&m, SHARED('M', 99), FS_F_CLEANER, cleaner);
+	txn_set_u64(&m, SHARED('Q', 5), FS_F_OWNER, to);
+}
+
+static void only_trusted_mounts_inherit_batches(void)
+{
+	EXPECT(false, append(4, 5, 5, record(16, 99, FILE_)));
+	EXPECT(true, append(4, 5, 5, record(16, 99, FILE_)); give_away(99, 0));
+	EXPECT(false, append(4, 5, 5, record(16, SESSION, FILE_)); give_away(98, 0));
+	EXPECT(false, append(4, 5, 5, record(16, SESSION, FILE_)); give_away(99, FS_CLEANER_OF_TENANT));
+}
+
 static void only_its_own_batches_change(void)
 {
 	for (uint64_t owner = SESSION; owner <= SESSION + 1; owner++) {
 		EXPECT(owner == SESSION, txn_if_field_u64(&m, SHARED('Q', 5), FS_F_OWNER, owner);
 		       txn_delete(&m, SHARED('Q', 5)));
 		EXPECT(owner == SESSION, txn_if_field_u64(&m, SHARED('Q', 5), FS_F_OWNER, owner);
-		       txn_set_u64(&m, SHARED('Q', 5), FS_F_OWNER, 99));
+		       give_away(99, 0));
 	}
 	EXPECT(false, txn_delete(&m, SHARED('Q', 5)));
 	EXPECT(false, txn_if_field_u64(&m, SHARED('Q', 5), FS_F_OWNER, SESSION);
-	       txn_set_u64(&m, SHARED('Q', 5), field(8, 8), OUTSIDE));
+	       txn_set_u64(&m, SHARED('Q', 5), field(8, 8), SESSION));
+	EXPECT(false, txn_if_field_u64(&m, SHARED('Q', 5), FS_F_OWNER, SESSION);
+	       txn_put(&m, SHARED('Q', 5), record(16, SESSION, FILE_)));
 }
 
 static void its_mount_record_takes_no_work(void)
@@ -397,6 +413,8 @@ static void its_mount_record_takes_no_work(void)
 	EXPECT(false, txn_put(&m, SHARED('M', SESSION), record(FS_MOUNT_SIZE, 4, 0)));
 	EXPECT(false, txn_put(&m, SHARED('M', SESSION), record(FS_MOUNT_SIZE + 1, 4, never)));
 	EXPECT(false, txn_set_u64(&m, SHARED('M', SESSION), FS_F_CLEANER, 0));
+	EXPECT(false, txn_put(&m, SHARED('M', SESSION), record(FS_MOUNT_SIZE, UINT64_MAX, never)));
+	EXPECT(false, txn_max(&m, SHARED('M', SESSION), FS_F_CURSOR, UINT64_MAX));
 	EXPECT(false, txn_max(&m, SHARED('M', SESSION + 1), FS_F_CURSOR, 5));
 	EXPECT(false, txn_delete(&m, SHARED('M', SESSION + 1)));
 }
@@ -471,7 +489,11 @@ static void shared_records_never_wait_for_files(void)
 	EXPECT(false, txn_get(&m, QUEUE); txn_delete(&m, SHARED('H', FILE_, SESSION)));
 	EXPECT(false, txn_get(&m, SHARED('M', SESSION)); txn_get(&m, inode(FILE_)));
 	EXPECT(false, txn_get(&m, SHARED('H', OUTSIDE, 1)); txn_get(&m, inode(FILE_)));
-	EXPECT(false, txn_get(&m, QUEUE); txn_get(&m, meta(S("inodes")))); /* two groups */
+	EXPECT(false, txn_get(&m, QUEUE); txn_get(&m, SHARED('H', FILE_, SESSION)));
+	EXPECT(false, txn_get(&m, key(FS_ROOT_INO, 'F', S(""))); txn_get(&m, SHARED('M', SESSION)));
+	EXPECT(false, txn_get(&m, meta(WORDS("lock-wait/", SESSION, 1, 1)));
+	       txn_get(&m, meta(WORDS("session/", 1))));
+	EXPECT(false, txn_get(&m, key(FS_ROOT_INO, 'F', S(""))); txn_get(&m, meta(S("inodes"))));
 	txn_get(&m, meta(WORDS("session/", 1)));
 	txn_get(&m, meta(S("rename-order")));
 	CHECK_FALSE(allows_as(READ));
@@ -534,6 +556,7 @@ static const struct check_test tests[] = {
 	T(the_node_learns_the_highest_counter),
 	T(batches_are_only_appended),
 	T(the_queue_is_made_only_once),
+	T(only_trusted_mounts_inherit_batches),
 	T(only_its_own_batches_change),
 	T(its_mount_record_takes_no_work),
 	T(it_holds_only_its_files),

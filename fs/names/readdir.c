@@ -112,7 +112,7 @@ static int give_page(struct listing *l, const struct txn_read_result *r, uint64_
 		uint32_t n = 1;
 		int err;
 
-		if (hash < FS_HASH_FIRST)
+		if (hash != fs__name_hash(hash << 1)) /* no name has such a hash */
 			return ERR_CORRUPT;
 		while (i + n < r->item_count && hash_of(&r->items[i + n]) == hash)
 			n++;

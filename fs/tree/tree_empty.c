@@ -53,13 +53,18 @@ static void delete_entry(void *arg)
 	(void)tree__fail(&e->crew, err == ERR_NOT_FOUND ? 0 : err, "");
 }
 
-/* A mount that knows no volumes may have moved @dir out of the tree, or another volume into it. */
-static int enter(struct emptying *e, fs_ino dir)
+/* A mount that knows no volumes may have moved @d out of the tree, or another volume into it. */
+static int enter(struct emptying *e, const struct fs_dirent *d)
 {
+	fs_ino dir = d->ino;
 	struct kv_volume other;
 	struct fs_attr a;
-	int err = fs_getattr(e->crew.fs, dir, &a);
+	struct fs_name n;
+	int err = fs__name_init(e->crew.fs, e->at.dir, d->name, &n);
 
+	if (err || n.hash != (d->cookie & ~FS_TIE_MASK))
+		return ERR_CORRUPT; /* rmdir would miss it, so further names could enter it again */
+	err = fs_getattr(e->crew.fs, dir, &a);
 	if (err == ERR_STALE)
 		e->emptied = dir;
 	if (err)
@@ -98,7 +103,7 @@ static void delete_batch(struct emptying *e)
 	}
 	fiber_group_join_forwarding(&e->crew.jobs);
 	if (descends && !e->crew.err)
-		(void)tree__fail(&e->crew, enter(e, last->ino), "");
+		(void)tree__fail(&e->crew, enter(e, last), "");
 }
 
 int fs_tree_empty(struct fs *fs, fs_ino top, void (*progress)(void *ctx, uint64_t deleted),

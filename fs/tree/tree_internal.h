@@ -49,6 +49,7 @@ struct tree_list {
 
 	/* of the walk */
 	struct tree_list *up;
+	struct tree_name *entered; /* in a volume: the subdirectories so far */
 	size_t next, listed; /* children before them are given out; are listed ahead, or never */
 	uint32_t depth, ahead;
 };
@@ -107,6 +108,8 @@ void tree__data_leave(struct fs_tree_walk *w); /* the present item goes */
 void tree__data_free(struct fs_tree_walk *w);  /* without jobs */
 
 /* ---- tree_volume.c ---- */
+
+#define TREE_X_VOLUME "trusted.paxfs.volume"
 
 int tree__read_volume(struct tree_item *it); /* appends its attribute, if it is a volume's root */
 const struct fs_tree_xattr *tree__find_volume(const struct fs_tree_xattr *xattrs, uint32_t count);

@@ -6,11 +6,9 @@
 #include "fs/tree/tree_internal.h"
 #include "fs/volume.h"
 
-#define X_VOLUME "trusted.paxfs.volume"
-
 int tree__read_volume(struct tree_item *it)
 {
-	struct fs_tree_xattr sizes = {.name.len = strlen(X_VOLUME)};
+	struct fs_tree_xattr sizes = {.name.len = strlen(TREE_X_VOLUME)};
 	struct kv_volume v;
 	char text[48];
 	int err = fs_volume_get(it->crew->fs, &it->e.attr, &v);
@@ -19,7 +17,7 @@ int tree__read_volume(struct tree_item *it)
 		return err == ERR_NO_DATA ? 0 : err;
 	snprintf(text, sizeof(text), "%" PRIu64 " %" PRIu64, v.quota.bytes, v.quota.inodes);
 	sizes.value.len = strlen(text);
-	buf_add_slice(&it->xattr_bytes, slice_str(X_VOLUME));
+	buf_add_slice(&it->xattr_bytes, slice_str(TREE_X_VOLUME));
 	buf_add_slice(&it->xattr_bytes, slice_str(text));
 	buf_add(&it->xattrs, &sizes, sizeof(sizes));
 	return 0;
@@ -46,7 +44,7 @@ const struct fs_tree_xattr *tree__find_volume(const struct fs_tree_xattr *xattrs
 	struct volume_size quota;
 
 	for (uint32_t i = 0; i < count; i++)
-		if (slice_eq(xattrs[i].name, slice_str(X_VOLUME)) &&
+		if (slice_eq(xattrs[i].name, slice_str(TREE_X_VOLUME)) &&
 		    parse_quota(xattrs[i].value, &quota))
 			return &xattrs[i];
 	return NULL;

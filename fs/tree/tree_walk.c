@@ -8,6 +8,7 @@
 #define JOBS_MAX	64u /* beyond this, nothing more is begun ahead */
 #define LISTS_AHEAD_MAX 8u  /* of each level */
 #define HELD_MAX	65536u
+#define TRUSTED_SIZE	(4u * 1024u * 1024u) /* of a volume's file that claims to have no holes */
 
 struct tree_name {
 	fs_ino ino;
@@ -85,6 +86,8 @@ static bool add_xattr(struct tree_item *it, struct slice name, struct slice valu
 	struct fs_tree_xattr sizes = {.name.len = name.len, .value.len = value.len};
 	bool fits = it->xattr_bytes.len + name.len + value.len <= FS_TREE_XATTRS_MAX;
 
+	if (volume_of(it->e.attr.ino) && slice_eq(name, slice_str(TREE_X_VOLUME)))
+		return true; /* only the catalog says what is a volume */
 	if (it->crew->tolerant && (!fits || !fs__xattr_is_valid(&it->rec, name, value))) {
 		it->e.flaw = FS_TREE_XATTRS;
 		return fits;
@@ -174,6 +177,35 @@ static bool needs_runs(const struct tree_item *it)
 	return needs_data(it) && (it->rec.holes || it->wanted & FS_TREE_SELECTED);
 }
 
+static bool needs_probe(const struct tree_item *it)
+{
+	return needs_data(it) && !needs_runs(it) && volume_of(it->e.attr.ino) &&
+	       it->rec.size > TRUSTED_SIZE;
+}
+
+/* A forged record could make the walk give petabytes of zeros. Its writer cannot know which block
+ * is probed, so on average the walk gives no more blocks than exist. */
+static int probe_holes(struct tree_item *it)
+{
+	struct fs *fs = it->crew->fs;
+	struct fs_key k;
+	struct fs_op op;
+	int err;
+
+	fs__op_begin(&op, fs);
+	fs__key_block(&k, it->rec.data_id, env_random(fs->b.env) % (it->rec.size / BLOCK_SIZE));
+	txn_get(&op.m, fs__key_slice(&k));
+	err = fs__op_read(&op);
+	it->rec.holes = !err && fs__op_value(&op, 0)->status == ERR_NOT_FOUND;
+	fs__op_end(&op);
+	return err;
+}
+
+static bool is_target(struct slice s)
+{
+	return s.len > 0 && s.len <= FS_SYMLINK_MAX && !memchr(s.p, 0, s.len);
+}
+
 static void complete_item(void *arg)
 {
 	struct tree_item *it = arg;
@@ -185,9 +217,10 @@ static void complete_item(void *arg)
 	}
 	if (!err && needs_xattrs(it))
 		err = read_xattrs(it);
-	if (it->crew->tolerant && needs_target(it) &&
-	    (it->target.len == 0 || it->target.len > FS_SYMLINK_MAX))
+	if (it->crew->tolerant && needs_target(it) && !is_target(it->e.target))
 		it->e.flaw = FS_TREE_BAD_INODE;
+	if (!err && needs_probe(it))
+		err = probe_holes(it);
 	if (!err && needs_runs(it))
 		err = read_runs(it);
 	(void)tree__fail(it->crew, err, it->path);
@@ -196,11 +229,19 @@ static void complete_item(void *arg)
 
 /* ---- from lists to items ---- */
 
-static void forget_name(struct fs_tree_walk *w, struct tree_name *n)
+static void forget_name(struct tree_name **table, struct tree_name *n)
 {
-	HASH_DEL(w->names, n);
+	HASH_DEL(*table, n);
 	mem_free(n->path);
 	mem_free(n);
+}
+
+static void forget_names(struct tree_name **table)
+{
+	struct tree_name *n, *next;
+
+	HASH_ITER(hh, *table, n, next)
+		forget_name(table, n);
 }
 
 /* The path under which the inode came before, for the caller to free; or NULL. */
@@ -220,7 +261,7 @@ static char *earlier_name(struct fs_tree_walk *w, const struct tree_child *c, co
 	}
 	first = mem_must_strdup(n->path);
 	if (--n->left == 0)
-		forget_name(w, n);
+		forget_name(&w->names, n);
 	return first;
 }
 
@@ -251,7 +292,7 @@ static struct tree_item *add_item(struct fs_tree_walk *w, const struct tree_chil
 	w->item_count++;
 	if (!w->due)
 		w->due = it;
-	it->busy = needs_target(it) || needs_xattrs(it) || needs_runs(it);
+	it->busy = needs_target(it) || needs_xattrs(it) || needs_runs(it) || needs_probe(it);
 	if (it->busy)
 		tree__start(&w->crew, complete_item, it);
 	return it;
@@ -277,16 +318,49 @@ static void list_ahead(struct fs_tree_walk *w, struct tree_list *l)
 	}
 }
 
-static enum fs_tree_flaw flaw_of(const struct tree_list *l, const struct tree_child *c)
+/* True for at most one name of a directory. Its hash alone would not do: a tenant knows the hash's
+ * key, and can find two names that collide. */
+static bool take_own_name(struct tree_list *l, const struct tree_child *c)
+{
+	struct tree_name *n;
+	struct fs_name name;
+
+	HASH_FIND(hh, l->entered, &c->ino, sizeof(c->ino), n);
+	if (n || c->rec.parent != l->dir ||
+	    fs__name_init(l->crew->fs, l->dir, slice_str(c->name), &name) != 0 ||
+	    c->rec.name_hash != name.hash)
+		return false;
+	n = mem_must_alloc(sizeof(*n));
+	n->ino = c->ino;
+	HASH_ADD(hh, l->entered, ino, sizeof(n->ino), n);
+	return true;
+}
+
+static bool accepts(struct tree_list *l, const struct tree_child *c)
 {
 	if (!tree__is_type(fs__inode_mode(&c->rec)) || c->rec.size > FS_FILE_SIZE_MAX)
-		return FS_TREE_BAD_INODE;
+		return false;
 	if (c->rec.type != FS_T_DIR)
-		return FS_TREE_SOUND;
+		return true;
 	for (const struct tree_list *above = l; above; above = above->up)
 		if (above->dir == c->ino)
-			return FS_TREE_BAD_INODE;
-	return strlen(l->path) > FS_TREE_PATH_MAX ? FS_TREE_TOO_DEEP : FS_TREE_SOUND;
+			return false;
+	return !volume_of(l->dir) || take_own_name(l, c);
+}
+
+/* In a live tree, somebody may have renamed a directory since its name was read. */
+static void judge_child(struct tree_crew *crew, struct tree_list *l, struct tree_child *c)
+{
+	if (c->flaw || (!crew->tolerant && !volume_of(l->dir)))
+		return;
+	if (accepts(l, c)) {
+		if (crew->tolerant && c->rec.type == FS_T_DIR && strlen(l->path) > FS_TREE_PATH_MAX)
+			c->flaw = FS_TREE_TOO_DEEP;
+	} else if (crew->changing) {
+		c->rec = (struct fs_inode){0};
+	} else {
+		c->flaw = FS_TREE_BAD_INODE;
+	}
 }
 
 static void take_child(struct fs_tree_walk *w, struct tree_list *l)
@@ -296,8 +370,7 @@ static void take_child(struct fs_tree_walk *w, struct tree_list *l)
 	const struct tree_item *it;
 	bool enters;
 
-	if (w->crew.tolerant && !c->flaw)
-		c->flaw = flaw_of(l, c);
+	judge_child(&w->crew, l, c);
 	it = add_item(w, c);
 	enters = it->wanted & FS_TREE_BELOW && c->rec.type == FS_T_DIR;
 	if (c->flaw && (!w->crew.tolerant || !l->dir))
@@ -324,6 +397,7 @@ static void leave_list(struct fs_tree_walk *w)
 	struct tree_list *l = w->list;
 
 	w->list = l->up;
+	forget_names(&l->entered);
 	tree__list_free(l);
 }
 
@@ -405,7 +479,6 @@ int fs_tree_next(struct fs_tree_walk *w, const struct fs_tree_entry **e, struct 
 void fs_tree_walk_free(struct fs_tree_walk *w)
 {
 	struct tree_item *it, *after;
-	struct tree_name *n, *next;
 
 	if (!w)
 		return;
@@ -415,7 +488,6 @@ void fs_tree_walk_free(struct fs_tree_walk *w)
 		drop_item(w, it);
 	while (w->list)
 		leave_list(w);
-	HASH_ITER(hh, w->names, n, next)
-		forget_name(w, n);
+	forget_names(&w->names);
 	mem_free(w);
 }

@@ -39,6 +39,20 @@ fs_ino fsc_mkdir(struct fsx_mount *m, fs_ino parent, const char *name)
 	return a.ino;
 }
 
+fs_ino fsc_volume(struct fsx_mount *m, const char *name, uint32_t id)
+{
+	struct fs_make q = {.cred = &fsc_cred,
+			    .parent = FS_ROOT_INO,
+			    .name = slice_str(name),
+			    .mode = S_IFDIR | 0777};
+	struct fs_inode rec;
+	fs_ino ino = 0;
+
+	CHECK_OK(fs__ino_beside(m->fs, (uint64_t)id << VOLUME_SHIFT, &q.ino));
+	CHECK_OK(fs__make(m->fs, &q, &ino, &rec));
+	return ino;
+}
+
 fs_ino fsc_file(struct fsx_mount *m, fs_ino parent, const char *name, const char *contents)
 {
 	struct fs_file *f = NULL;

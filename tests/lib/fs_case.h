@@ -31,6 +31,8 @@ void fsc_run_on(struct fsx *x, fsc_fn *fn); /* on this cluster, which it frees *
 extern const struct fs_cred fsc_cred; /* uid 1000, gid 100, umask 022 */
 
 fs_ino fsc_mkdir(struct fsx_mount *m, fs_ino parent, const char *name);
+/* The root of a volume in the store's root, but without a record in the catalog. */
+fs_ino fsc_volume(struct fsx_mount *m, const char *name, uint32_t id);
 fs_ino fsc_file(struct fsx_mount *m, fs_ino parent, const char *name, const char *contents);
 /* A directory in another group than @ino: tries names until one is. */
 fs_ino fsc_mkdir_far(struct fsx_mount *m, fs_ino parent, const char *prefix, fs_ino ino);

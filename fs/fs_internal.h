@@ -383,7 +383,7 @@ static inline bool fs__may_be_volume(const struct fs_attr *a)
 
 /* The last number that was given out, to an inode or to contents, or is in some mount's hand. */
 int fs__counter_get(struct fs *fs, uint64_t *counter);
-int fs__ino_next(struct fs *fs, uint64_t *counter);
+int fs__ino_next(struct fs *fs, uint64_t *counter); /* in a view, it is not fresh yet */
 int fs__ino_beside(struct fs *fs, uint64_t number, uint64_t *counter); /* with its volume */
 void fs__meta_key(struct fs_key *k, const char *name);
 
@@ -681,7 +681,7 @@ void fs__order_add(struct fs_op *op, struct fs_order *o);
 
 /* ---- where a view's file system differs (view/README.md) ---- */
 
-int fs__view_number(struct fs_view *v, uint64_t *counter);
+int fs__view_number(struct fs_view *v, uint64_t number);	  /* makes it fresh, in any place */
 bool fs__view_is_fresh(const struct fs_view *v, uint64_t number); /* has the view made it? */
 void fs__view_reap(struct fs_view *v, uint64_t object, enum fs_reap_what what);
 void fs__view_locked(struct fs_view *v, fs_ino ino, const struct fs_lock *l);

@@ -159,7 +159,7 @@ int fs__ino_next(struct fs *fs, uint64_t *counter)
 	int err;
 
 	if (fs->view)
-		return fs__view_number(fs->view, counter);
+		fs = fs->live;
 	do
 		err = take(fs, counter);
 	while (!err && *counter >= FS_COUNTER_STEP && *counter % FS_NEAR_KINDS != fs__spread_near(fs));
@@ -170,10 +170,10 @@ int fs__ino_beside(struct fs *fs, uint64_t number, uint64_t *counter)
 {
 	int err = fs__ino_next(fs, counter);
 
-	if (err || !volume_of(number))
+	if (err)
 		return err;
-	if (*counter >> VOLUME_SHIFT)
+	if (volume_of(number) && *counter >> VOLUME_SHIFT)
 		return ERR_NOSPACE;
 	*counter |= (uint64_t)volume_of(number) << VOLUME_SHIFT;
-	return 0;
+	return fs->view ? fs__view_number(fs->view, *counter) : 0;
 }

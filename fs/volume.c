@@ -79,6 +79,8 @@ int fs_volume_make(struct fs *fs, const struct fs_cred *cred, fs_ino parent, str
 		return err ? err : ERR_RANGE;
 	q.ino = fs__number(fs__place_hash(counter, 0), counter);
 	err = add_record(fs, quota, &q.ino);
+	if (!err && fs->view)
+		err = fs__view_number(fs->view, q.ino);
 	if (!err)
 		err = fs__make(fs, &q, &ino, &rec);
 	if (!err)

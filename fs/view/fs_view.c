@@ -9,7 +9,7 @@
 
 struct view_object *view__find(const struct fs_view *v, uint64_t number)
 {
-	uint64_t counter = fs_counter_of(number);
+	uint64_t counter = number & FS_COUNTER_MASK;
 	struct view_object *x = NULL;
 
 	HASH_FIND(hh, v->objects, &counter, sizeof(counter), x);
@@ -22,7 +22,7 @@ static struct view_object *object_get(struct fs_view *v, uint64_t number)
 
 	if (!x) {
 		x = mem_must_alloc(sizeof(*x));
-		x->counter = fs_counter_of(number);
+		x->counter = number & FS_COUNTER_MASK;
 		HASH_ADD(hh, v->objects, counter, sizeof(x->counter), x);
 	}
 	x->number = number;
@@ -36,15 +36,12 @@ bool fs__view_is_fresh(const struct fs_view *v, uint64_t number)
 	return x && x->fresh;
 }
 
-int fs__view_number(struct fs_view *v, uint64_t *counter)
+int fs__view_number(struct fs_view *v, uint64_t number)
 {
-	int err = fs__ino_next(v->live, counter);
-
-	if (!err && v->ended)
-		err = ERR_STALE;
-	if (!err)
-		object_get(v, *counter)->fresh = true;
-	return err;
+	if (v->ended)
+		return ERR_STALE;
+	object_get(v, number)->fresh = true;
+	return 0;
 }
 
 void fs__view_locked(struct fs_view *v, fs_ino ino, const struct fs_lock *l)
@@ -318,7 +315,8 @@ static int check_owner(struct fs_view *v, fs_ino ino, bool contents)
 	if (err)
 		return err == ERR_NOT_FOUND ? view__doom(v, ERR_CONFLICT) : err;
 	e = view__inode(v, ino);
-	CHECK(e != NULL);
+	if (!e) /* the view has dropped it as its own, because a tenant has used a fresh number */
+		return view__doom(v, ERR_CONFLICT);
 	err = fs__inode_decode(e->base, &base);
 	if (err)
 		return err;

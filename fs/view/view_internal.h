@@ -13,7 +13,7 @@
 enum view_staging { STAGING_NONE, STAGING_OPENING, STAGING_OPEN };
 
 struct view_object {	  /* an inode or a data id of which the entries do not say everything */
-	uint64_t counter; /* the number without its place */
+	uint64_t counter; /* the number without its place, but with its volume */
 	uint64_t number;  /* set when it is first used */
 	bool fresh;	  /* the view has made it */
 	bool orphan;	  /* a fresh inode without a name */

@@ -33,22 +33,41 @@ static int seek_number(struct fs *fs, fs_ino ino, fs_ino *found)
 	return err;
 }
 
-int fs_getattr_short(struct fs *fs, fs_ino ino, struct fs_attr *a)
+/* Advances *@ino to the next volume in which its number has a key. ERR_STALE: there is none. */
+static int next_candidate(struct fs *fs, fs_ino *ino)
 {
-	fs_ino candidate = ino | VOLUME_FIRST * ONE_VOLUME, found = 0;
-	int err = fs_getattr(fs, ino, a);
+	fs_ino first = VOLUME_FIRST * ONE_VOLUME, found = 0;
+	fs_ino candidate = *ino & first ? *ino + ONE_VOLUME : *ino | first;
 
-	if (err != ERR_STALE)
-		return err;
-	while (candidate >> FS_NUMBER_BITS == ino >> FS_NUMBER_BITS) {
-		err = seek_number(fs, candidate, &found);
-		if (err || found == candidate)
-			return err ? err : fs_getattr(fs, found, a);
-		candidate = (found & ~FS_SHORT_MASK) | (ino & FS_SHORT_MASK);
+	while (candidate >> FS_NUMBER_BITS == *ino >> FS_NUMBER_BITS) {
+		int err = seek_number(fs, candidate, &found);
+
+		if (err || found == candidate) {
+			*ino = candidate;
+			return err;
+		}
+		candidate = (found & ~FS_SHORT_MASK) | (*ino & FS_SHORT_MASK);
 		if (candidate < found)
 			candidate += ONE_VOLUME;
 	}
 	return ERR_STALE;
+}
+
+int fs_getattr_short(struct fs *fs, fs_ino ino, struct fs_attr *a)
+{
+	unsigned count = 0;
+	int err;
+
+	do {
+		struct fs_attr one;
+
+		err = fs_getattr(fs, ino, &one);
+		if (!err && count++ == 0)
+			*a = one;
+		if (!err || err == ERR_STALE)
+			err = next_candidate(fs, &ino);
+	} while (!err && count < 2);
+	return err && err != ERR_STALE ? err : count == 1 ? 0 : ERR_STALE;
 }
 
 static void prepend(struct buf *path, struct slice name)

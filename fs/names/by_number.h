@@ -8,7 +8,7 @@
 #define FS_SHORT_MASK ((1ull << VOLUME_SHIFT) - 1) /* the bits of a number below its volume */
 
 /* As fs_getattr, for a number after volume_strip. It needs up to two requests for each volume that
- * has keys in that place. */
+ * has keys in that place. ERR_STALE also if a tenant has made the number ambiguous. */
 int fs_getattr_short(struct fs *fs, fs_ino ino, struct fs_attr *a);
 
 /* Replaces @out by the present one of @dir: "/a/b" without a NUL, or nothing for the root. It is

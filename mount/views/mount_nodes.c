@@ -69,12 +69,14 @@ static uint64_t pack(fs_ino ino)
 	return ino >> FS_NUMBER_BITS << VOLUME_SHIFT | (ino & FS_SHORT_MASK);
 }
 
+/* A tenant can give its inode the place and counter of one in another volume. */
 static uint64_t new_id(const struct mount_view *v, fs_ino ino)
 {
 	struct mount_views *all = v->mount->views;
+	uint64_t id = v->slot && pack(ino) ? NODE_OF_SLOT(v->slot - all->slots) + pack(ino) : 0;
 
-	if (v->slot && pack(ino))
-		return NODE_OF_SLOT(v->slot - all->slots) + pack(ino);
+	if (id && !mount__node_find(v->mount, id))
+		return id;
 	v->mount->state->head->last_node = ++all->last_node;
 	return NODE_COUNTED + all->last_node;
 }
@@ -90,12 +92,18 @@ struct mount_view *mount__node_recall(struct mount *mt, uint64_t id, fs_ino *ino
 		*ino = (id & IN_SLOT) >> VOLUME_SHIFT << FS_NUMBER_BITS | (id & FS_SHORT_MASK);
 		return v;
 	}
+	*ino = 0;
 	for (size_t at = 0; at < v->seen.len; at += sizeof(*ino)) {
-		memcpy(ino, v->seen.data + at, sizeof(*ino));
-		if (pack(*ino) == (id & IN_SLOT))
-			return v;
+		fs_ino seen;
+
+		memcpy(&seen, v->seen.data + at, sizeof(seen));
+		if (pack(seen) != (id & IN_SLOT))
+			continue;
+		if (*ino && *ino != seen)
+			return NULL; /* the handle may mean either */
+		*ino = seen;
 	}
-	return NULL;
+	return *ino ? v : NULL;
 }
 
 /* ---- the inodes that the kernel knows ---- */

@@ -112,6 +112,21 @@ static void a_forgotten_id_finds_its_inode(void)
 	CHECK_TRUE(give(&a, 7 + (1ull << VOLUME_SHIFT)) > NODE_COUNTED);
 }
 
+static void equal_counters_of_two_volumes_get_two_ids(void)
+{
+	const fs_ino forged = (fs_ino)VOLUME_FIRST << VOLUME_SHIFT | 7;
+	uint64_t id, other;
+	fs_ino ino;
+
+	mount__slot_take(&a);
+	id = give(&a, 7);
+	other = give(&a, forged);
+	CHECK_INT_EQ(route(id, other, "y"), 0);
+	CHECK_TRUE(sent.head.nodeid == 7 && sent.in.newdir == forged);
+	mount__node_back(&mt, id, 1);
+	CHECK_TRUE(!mount__node_recall(&mt, id, &ino));
+}
+
 /* Else the RELEASE of a file of the ended view would reach the next view. */
 static void a_slot_waits_for_the_last_forget(void)
 {
@@ -180,6 +195,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, only_roots_reserve_the_name),
 	CHECK_TEST_WITH(setup, teardown, a_counted_id_is_never_reused),
 	CHECK_TEST_WITH(setup, teardown, a_forgotten_id_finds_its_inode),
+	CHECK_TEST_WITH(setup, teardown, equal_counters_of_two_volumes_get_two_ids),
 	CHECK_TEST_WITH(setup, teardown, a_slot_waits_for_the_last_forget),
 	CHECK_TEST_WITH(setup, teardown, an_ended_view_is_stale),
 	CHECK_TEST_WITH(setup, teardown, an_unknown_opcode_gets_enosys),

@@ -20,6 +20,8 @@
 #define RETRY_NS   NS_PER_S
 #define NO_VERSION UINT64_MAX /* a watch of it answers at once */
 
+#define ANCESTORS_MAX 65536u /* a longer way up is a loop, which a tenant can forge */
+
 _Static_assert(SNAPSHOT_SLOTS > KV_SNAPS_MAX, "each snapshot finds a free slot");
 _Static_assert(SNAPSHOT_INO_BASE + ((uint64_t)SNAPSHOT_SLOTS << SNAPSHOT_INO_BITS) <= 1ull << 53,
 	       "a double holds every inode number");
@@ -223,10 +225,13 @@ static int check_ancestors(struct mount_snapshot *s, struct fs_attr then)
 {
 	struct fs_attr now;
 	bool moved = false;
+	uint32_t depth = 0;
 	int err = 0;
 
 	while (!err && then.parent != FS_ROOT_INO && !s->secluded &&
 	       then.ino != s->view.mount->cfg->options->volume.root) {
+		if (++depth > ANCESTORS_MAX)
+			return ERR_STALE;
 		err = moved ? 0 : fs_getattr(s->view.mount->fs, then.ino, &now);
 		if (err)
 			break;

@@ -128,8 +128,13 @@ static int go_up(struct fs_walk *w)
 
 	if (err || rec.nlink == 0)
 		return err && err != ERR_STALE ? err : ERR_NOT_FOUND;
-	if (w->dir != w->by->top)
-		w->dir = rec.parent;
+	if (w->dir == w->by->top)
+		return 0;
+	/* A tenant's forged parent may have led past the top, to the root of their volume. */
+	if (volume_of(w->by->top) && volume_of(w->dir) &&
+	    volume_of(rec.parent) != volume_of(w->dir))
+		return ERR_ACCESS;
+	w->dir = rec.parent;
 	return 0;
 }
 

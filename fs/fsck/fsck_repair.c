@@ -294,7 +294,9 @@ static int adopt_below(struct ck *c, fs_ino top, fs_ino ino, uint64_t version)
 	fs_ino dir;
 	int err = lost_and_found(c, top, &dir);
 
-	if (err)
+	if (err == ERR_NOT_DIR && volume_of(top))
+		dir = top;
+	else if (err)
 		return err;
 	fs__op_begin(&op, c->fs);
 	err = add_adoption(&op, dir, ino, version);
@@ -305,34 +307,39 @@ static int adopt_below(struct ck *c, fs_ino top, fs_ino ino, uint64_t version)
 	return err;
 }
 
-/* ERR_NO_DATA: @ino has no volume whose root could take it. */
-static int adopt_in_volume(struct ck *c, fs_ino ino, uint64_t version)
+/* Can the volume's @root take @ino? Its nlink does not count, because a tenant can set that. */
+static int root_takes(struct ck *c, fs_ino root, fs_ino ino, bool *takes)
 {
-	struct kv_volume v = {0};
 	struct fs_inode rec;
-	int err = 0;
+	struct fs_key k;
+	struct fs_op op;
+	int err;
 
-	if (volume_of(ino) && c->fs->b.client)
-		err = kv_volume_get(c->fs->b.client, volume_of(ino), &v);
-	if (err || !v.root)
-		return err ? err : ERR_NO_DATA;
-	err = fs__inode_get(c->fs, v.root, &rec);
-	if (err == ERR_STALE || err == ERR_CORRUPT)
-		return ERR_NO_DATA;
-	if (err)
-		return err;
-	if (rec.type != FS_T_DIR || rec.nlink == 0 || fs__order_walk(c->fs, ino, v.root) == ERR_INVAL)
-		return ERR_NO_DATA;
-	err = adopt_below(c, v.root, ino, version);
-	return err == ERR_QUOTA || err == ERR_NOT_DIR ? ERR_NO_DATA : err;
+	fs__op_begin(&op, c->fs);
+	fs__key_inode(&k, root);
+	txn_get(&op.m, fs__key_slice(&k));
+	err = fs__op_read(&op);
+	*takes = !err && fs__op_value(&op, 0)->status == 0 &&
+		 fs__inode_decode(fs__op_value(&op, 0)->value, &rec) == 0 && rec.type == FS_T_DIR &&
+		 fs__order_walk(c->fs, ino, root) != ERR_INVAL;
+	fs__op_end(&op);
+	return err;
 }
 
-/* Elsewhere it would still count for its volume, and that volume's tenants could read it. */
+/* Elsewhere it would still count for its volume, and that volume's tenants could read it. Only a
+ * rescue loses a root or its name. Without one, @ino is a remnant of a deleted volume. */
 int ck__adopt(struct ck *c, fs_ino ino, uint64_t version)
 {
-	int err = adopt_in_volume(c, ino, version);
+	struct kv_client *client = c->fs->b.client;
+	struct kv_volume v = {0};
+	bool takes = false;
+	int err = volume_of(ino) && client ? kv_volume_get(client, volume_of(ino), &v) : 0;
 
-	return err == ERR_NO_DATA ? adopt_below(c, FS_ROOT_INO, ino, version) : err;
+	if (!err && v.root)
+		err = root_takes(c, v.root, ino, &takes);
+	if (!err && v.root && !takes && KV_CLUSTER_NUMBER(kv_client_layout(client)->version) == 0)
+		err = ERR_CROSS_VOLUME;
+	return err ? err : adopt_below(c, takes ? v.root : FS_ROOT_INO, ino, version);
 }
 
 int ck__fix_links(struct ck *c, const struct ck_suspect *s)

@@ -9,6 +9,7 @@ cd "$(dirname "$0")/../.." || exit 1
 probe_machine
 passed=0
 failed=0
+verdict='^([0-9]+) passed, ([0-9]+) failed$'
 
 run_line() { # run_line TEST[:MOUNT_OPTIONS] [CASE...]
 	local name=${1%%:*} cases=${*:2}
@@ -25,9 +26,8 @@ run_line() { # run_line TEST[:MOUNT_OPTIONS] [CASE...]
 for line; do
 	echo "==== Linux $(uname -r): $line"
 	# shellcheck disable=SC2086 # its words
-	run_line $line >/tmp/output 2>&1
-	sed '$d' /tmp/output
-	if [[ $(tail -n 1 /tmp/output) =~ ^([0-9]+)\ passed,\ ([0-9]+)\ failed$ ]]; then
+	run_line $line 2>&1 | tee /tmp/output | grep --line-buffered -avE "$verdict"
+	if [[ $(tail -n 1 /tmp/output) =~ $verdict ]]; then
 		passed=$((passed + BASH_REMATCH[1]))
 		failed=$((failed + BASH_REMATCH[2]))
 	else

@@ -92,23 +92,27 @@ run_possible() { # run_possible NAME: runs the chosen cases that this machine ca
 	timeout -k 60 "${LIMIT_S:-2400}" "${owner[@]}" env ONLY="$only" \
 		${LATE_JOBS:+"LD_PRELOAD=$PROG/latejobs.so"} bash "${file_of[$name]}"
 }
-run_one() { # its output, and its verdict for the sum
-	local name=$1 out begin=$SECONDS
+report() { # report NAME: prints its output, and keeps its verdict for the sum
+	local name=$1 last begin=$SECONDS verdict='^[0-9]+ passed, [0-9]+ failed$'
 
-	out=$(run_possible "$name" 2>&1)
-	{
-		echo "$name"
-		echo "  ($((SECONDS - begin)) s)"
-		echo "$out" | sed '$d'
-		out=$(echo "$out" | tail -n 1)
-		if [[ $out =~ ^[0-9]+\ passed,\ [0-9]+\ failed$ ]]; then
-			echo "$out" >"$work/$name.verdict"
-		else
-			echo "  FAIL  $name ended without a verdict: $out"
-			echo "0 passed, 1 failed" >"$work/$name.verdict"
-		fi
-	} >"$work/$name.out"
-	flock "$work" cat "$work/$name.out"
+	echo "$name"
+	run_possible "$name" 2>&1 | tee "$work/$name.all" | grep --line-buffered -avE "$verdict"
+	echo "  ($((SECONDS - begin)) s)"
+	last=$(tail -n 1 "$work/$name.all")
+	if [[ ! $last =~ $verdict ]]; then
+		echo "  FAIL  $name ended without a verdict: $last"
+		last="0 passed, 1 failed"
+	fi
+	echo "$last" >"$work/$name.verdict"
+}
+file_count=$#
+run_one() { # A single file shows each case as it ends. Several files must not mix their lines.
+	if [ "$file_count" -eq 1 ]; then
+		report "$1" | tee "$work/$1.out"
+	else
+		report "$1" >"$work/$1.out"
+		flock "$work" cat "$work/$1.out"
+	fi
 }
 lane() {
 	for name in "$@"; do

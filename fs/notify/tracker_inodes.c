@@ -56,6 +56,7 @@ static int tell_names(struct fs_tracker *t, struct picture_inode *inode, enum fs
 	bool is_unclosed = kind == FS_EVENT_WRITTEN || (inode->is_unclosed && kind != FS_EVENT_CLOSED);
 	int err = 0;
 
+	CHECK(kind == FS_EVENT_ATTRIBUTES || inode->type == FS_T_FILE);
 	e.type = (uint32_t)inode->type << 12;
 	if (inode == t->picture.root)
 		buf_add(&events, &e.at, sizeof(e.at));
@@ -187,6 +188,7 @@ static void add(struct fs_tracker *t, struct batch *b, fs_ino ino)
 	inode->is_doubted = false;
 	if (inode != t->picture.root && LIST_EMPTY(&inode->names))
 		return;
+	CHECK(b->count < TRACKER_BATCH);
 	b->inos[b->count] = ino;
 	b->closings[b->count++] = notice ? (enum closing)notice->value : CLOSING_NONE;
 	tracker__unmark(&t->notices, notice);
@@ -199,6 +201,7 @@ static int run(struct fs_tracker *t, struct batch *b)
 	for (uint32_t i = 0; i < b->count; i++) {
 		struct picture_inode *inode = picture_inode(&t->picture, b->inos[i]);
 
+		CHECK(inode); /* only the end of a round frees inodes */
 		if (!err)
 			err = judge(t, inode, &b->recs[i], b->closings[i]);
 		else if (b->closings[i])

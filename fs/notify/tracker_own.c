@@ -19,6 +19,7 @@ void tracker__own_expire(struct fs_tracker *t)
 	struct mark *m, *next;
 	struct fs_stats stats;
 
+	CHECK(!t->telling.event);
 	fs_stats_get(t->fs, &stats);
 	HASH_ITER(hh, t->own, m, next)
 		if (m->value == 0 && m->until <= stats.batch_done)
@@ -55,6 +56,7 @@ static void mark_all(struct fs_tracker *t, const struct txn_mini *m, bool begins
 		id = name.len ? tracker__name_id(t, number, name) : number;
 		own = tracker__marked(t->own, id);
 		own = own ? own : tracker__mark(&t->own, id);
+		CHECK(begins || own->value > 0); /* a mark outlasts its mutations */
 		own->value = begins ? own->value + 1 : own->value - 1;
 		own->until = t->fs->claims ? stats.batch_last : 0;
 		if (!begins && own->value == 0 && !picture_inode(&t->picture, number))

@@ -85,6 +85,7 @@ static int tell_deleted(struct fs_tracker *t, const struct picture_name *n, bool
 	struct doubt *f = finding_at(t, n);
 	int err;
 
+	CHECK(RB_EMPTY(&n->inode->entries));
 	tracker__name(n, &e.at);
 	e.type = e.at.type;
 	e.at.is_gone = f && f->is_gone;
@@ -180,6 +181,7 @@ static int tell_renamed(struct fs_tracker *t, const struct doubt *f, struct doub
 
 	describe(t, f, &e.at);
 	describe(t, source, &e.from);
+	CHECK(e.from.ino == e.ino);
 	put_move(t, f);
 	picture_put_name(&t->telling.records, source->dir, doubt_text(source), 0, 0);
 	err = tracker__tell(t, &e, told);
@@ -205,6 +207,8 @@ int tracker__exchange(struct fs_tracker *t, struct doubt *f)
 		return 0;
 	describe(t, f, &e.at);
 	describe(t, other, &e.from);
+	CHECK(e.from.ino == e.ino);
+	CHECK(e.at.ino == other->ino);
 	put_move(t, f);
 	put_move(t, other);
 	err = tracker__tell(t, &e, &told);

@@ -1,6 +1,7 @@
 /* The subscriber's side of the feed (docs/internals/watchers.md). One fiber polls each group. In a
  * group that the subscriber reads, one more follows each member: so all of them keep their hints for
  * a failover, and they tell of a new leader while the poll still waits at a frozen one. */
+#include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/u64.h"
@@ -124,6 +125,7 @@ static void poller_main(void *arg)
 	struct poller *p = arg;
 	uint64_t pause_ns = 0;
 
+	CHECK(!p->fiber); /* one fiber polls each group */
 	p->fiber = fiber_self();
 	for (; is_wanted(p); fiber_interrupt_clear()) {
 		uint64_t syncs = p->syncs, asked_ns = now_ns(p->feed);
@@ -137,6 +139,7 @@ static void poller_main(void *arg)
 			reset(p, err == ERR_PROTO);
 		}
 		p->is_ready = true;
+		CHECK(p->syncs_done <= syncs);
 		p->syncs_done = syncs;
 		fiber_cond_broadcast(&p->feed->progress);
 		start_pollers(p->feed);

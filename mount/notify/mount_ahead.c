@@ -1,5 +1,6 @@
 /* Which inode the kernel has under a name, and whether a pretended answer may displace it
  * (README.md, "Names in use"). */
+#include "base/check.h"
 #include "base/mem.h"
 #include "base/u64.h"
 #include "mount/cache/mount_pages.h"
@@ -15,6 +16,7 @@ static unsigned key_of(fs_ino dir, const char *name, char key[KEY_SIZE])
 {
 	size_t len = strlen(name) + 1;
 
+	CHECK(sizeof(dir) + len <= KEY_SIZE);
 	memcpy(key, &dir, sizeof(dir));
 	memcpy(key + sizeof(dir), name, len);
 	return (unsigned)(sizeof(dir) + len);
@@ -135,6 +137,7 @@ bool replay_is_harmless(const struct mount_notify *n, const struct replay_name *
 
 void replay_examine(struct mount_notify *n, struct replay_name *at)
 {
+	CHECK(!n->call); /* a call holds the kernel's locks, and a search may wait */
 	for (unsigned i = 0; i < SEARCHES; i++) {
 		const struct replay_ahead *a = find(n, at->dir, at->name);
 		uint64_t after = a && a->searches > n->searches ? a->searches : n->searches;

@@ -8,6 +8,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
@@ -187,6 +188,8 @@ void mount__notify_stop(struct mount *mt)
 		return;
 	fiber_group_interrupt(&n->fiber);
 	fiber_group_join(&n->fiber);
+	CHECK(!n->replayer); /* it exists only during a batch */
+	CHECK(!n->call && n->answers == 0);
 	replay_sweep_ahead(n, true);
 	fs_tracker_free(n->tracker);
 	mem_free(n);

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/check.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "mount/cache/mount_pages.h"
@@ -134,6 +135,8 @@ static int call(struct replay *r, struct replay_call *c)
 	if (c->verb == REPLAY_CLOSE && c->attrs[c->attr_count - 1].mode & (S_IXUSR | S_IXGRP | S_IXOTH))
 		return IN_USE; /* while a file is open for writing, execve gives ETXTBSY */
 	c->old_ns = now_ns(n) + (FRESH_NS << r->tries);
+	CHECK(n->replayer && !n->call);
+	CHECK(n->knows_replayer || c->verb == REPLAY_ENTER); /* another call could change the store */
 	n->call = c;
 	replayer_run(n->replayer, c);
 	while (n->answers > 0) /* the connection has ended */
@@ -261,6 +264,7 @@ static struct replay_name former(struct mount_notify *n, const struct fs_event *
 {
 	struct replay_name at = present(n, 0, &e->at, e->at.is_gone);
 
+	CHECK(e->at.is_gone || !at.node || replay_is_dummy(at.node));
 	at.is_lost = true;
 	at.is_new = e->kind == FS_EVENT_ADDED && !e->has_moved;
 	at.later = e->kind == FS_EVENT_ADDED || !n->knows_ahead ? e->ino : 0;

@@ -192,6 +192,8 @@ static void story(struct kvf *k)
 	pass.tenancy.writes = true;
 	CHECK_OK(kv_tenancy_add(&pass.tenancy, NUMBER(2), slice_str("/volume")));
 	CHECK_OK(kvf_access(k, KV_ACCESS_GRANT, &pass));
+	CHECK_OK(kv_transport_net_new(k->loop, &guest.transport));
+	kv_transport_net_guard(guest.transport, &guest.guard);
 	tenant = open_client(guest.transport);
 	numbers_stay_near_the_counter();
 	reservations_are_paced();

@@ -587,6 +587,7 @@ struct fs_fsck_progress {
 #define FS_FSCK_MEMORY	 (1ull << 30)
 struct fs_fsck_options {
 	bool repair;
+	bool adopts_all; /* into /lost+found, even what a tenant may have forged */
 	bool volumes; /* check their counters, too */
 	uint64_t memory; /* bytes; 0: FS_FSCK_MEMORY. With less, the check needs more scans */
 	/* The first inodes that do not count for the volume in which they lie; may be NULL. */

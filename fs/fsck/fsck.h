@@ -317,7 +317,7 @@ int ck__fix_type(struct ck *c, const struct ck_suspect *s, uint16_t type);
 int ck__fix_parent(struct ck *c, const struct ck_suspect *s);
 int ck__fix_links(struct ck *c, const struct ck_suspect *s);
 int ck__adopt(struct ck *c, fs_ino ino, uint64_t version); /* a name in lost+found */
-int ck__fix_no_reap(struct ck *c, fs_ino ino);
+int ck__fix_no_reap(struct ck *c, fs_ino ino, const struct fs_inode *rec);
 int ck__fix_beyond(struct ck *c, const struct ck_suspect *s, const struct fs_inode *rec);
 int ck__fix_gap(struct ck *c, fs_ino ino, uint64_t data_id);
 int ck__fix_stripe(struct ck *c, const struct ck_suspect *s);

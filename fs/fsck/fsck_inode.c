@@ -295,7 +295,7 @@ int ck__verify_no_reap(struct ck *c, const struct ck_suspect *s)
 		err = ck__decode(fs__op_value(&op, 0), &rec, &there);
 	if (!err && there && rec.nlink == 0 && fs__op_value(&op, 1)->status == ERR_NOT_FOUND) {
 		ck__line(c, "inode %llu has no names, and nobody will remove it", ck__ino(s->ino));
-		ck__problem(c, tried, tried ? ck__fix_no_reap(c, s->ino) : 0);
+		ck__problem(c, tried, tried ? ck__fix_no_reap(c, s->ino, &rec) : 0);
 	}
 	fs__op_end(&op);
 	return err == ERR_CORRUPT ? 0 : err;

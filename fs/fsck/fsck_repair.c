@@ -326,8 +326,8 @@ static int root_takes(struct ck *c, fs_ino root, fs_ino ino, bool *takes)
 	return err;
 }
 
-/* Elsewhere it would still count for its volume, and that volume's tenants could read it. Only a
- * rescue loses a root or its name. Without one, @ino is a remnant of a deleted volume. */
+/* Outside its volume it would still count there, and that volume's tenants could read it. A writing
+ * tenant could also cause that on purpose: by filling its volume, or after the volume's deletion. */
 int ck__adopt(struct ck *c, fs_ino ino, uint64_t version)
 {
 	struct kv_client *client = c->fs->b.client;
@@ -337,9 +337,13 @@ int ck__adopt(struct ck *c, fs_ino ino, uint64_t version)
 
 	if (!err && v.root)
 		err = root_takes(c, v.root, ino, &takes);
-	if (!err && v.root && !takes && KV_CLUSTER_NUMBER(kv_client_layout(client)->version) == 0)
-		err = ERR_CROSS_VOLUME;
-	return err ? err : adopt_below(c, takes ? v.root : FS_ROOT_INO, ino, version);
+	if (!err && takes)
+		err = adopt_below(c, v.root, ino, version);
+	if (err != ERR_QUOTA && (err || takes))
+		return err;
+	if (v.had_writer && !c->o->adopts_all)
+		return err ? err : ERR_CROSS_VOLUME;
+	return adopt_below(c, FS_ROOT_INO, ino, version);
 }
 
 int ck__fix_links(struct ck *c, const struct ck_suspect *s)
@@ -359,13 +363,22 @@ int ck__fix_links(struct ck *c, const struct ck_suspect *s)
 	return err;
 }
 
-int ck__fix_no_reap(struct ck *c, fs_ino ino)
+/* A tenant can set the nlink of its root to 0, and a rename may have hidden the root's name from the
+ * scans. */
+int ck__fix_no_reap(struct ck *c, fs_ino ino, const struct fs_inode *rec)
 {
+	struct fs_key from, to;
 	struct fs_op op;
 	int err;
 
 	fs__op_begin(&op, c->fs);
 	fs__if_inode_u64(&op, ino, FS_F_NLINK, 0);
+	if (rec->type == FS_T_DIR && volume_of(ino) && !volume_of(rec->parent)) {
+		fs__if_inode_u64(&op, ino, FS_F_PARENT, rec->parent);
+		fs__if_inode_u64(&op, ino, FS_F_NAME_HASH, rec->name_hash);
+		fs__range_hash(&from, &to, rec->parent, rec->name_hash);
+		txn_if_range_empty(&op.m, fs__key_slice(&from), fs__key_slice(&to));
+	}
 	fs__put_reap(&op, ino, FS_REAP_INODE);
 	err = ck__finish(&op);
 	return err ? err : fs__orphan_now(c->fs, ino);

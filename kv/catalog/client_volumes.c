@@ -96,6 +96,7 @@ static int read_records(struct kv_client *c, uint32_t first, uint32_t count, str
 		dec_init(&d, q.r.reads[0].items[i].value);
 		kv_volume_decode(&d, &v);
 		v.creator = dec_u64(&d);
+		v.had_writer = dec_rest(&d).len > 0 && dec_bool(&d);
 		v.version = q.r.reads[0].items[i].version;
 		if (d.err || volume_of(v.root) - first >= count)
 			err = ERR_CORRUPT;
@@ -124,6 +125,8 @@ int kv_volume_put(struct kv_client *c, const struct kv_volume *v)
 	errand_init(&q);
 	kv_volume_encode(&q.b, &(struct kv_volume){.root = v->root, .quota = v->quota});
 	enc_u64(&q.b, v->creator);
+	if (v->had_writer)
+		enc_bool(&q.b, true);
 	buf_must(&q.b);
 	txn_if_version(&q.m, key_of(&q.a, volume_of(v->root)), v->version);
 	txn_put(&q.m, buf_slice(&q.a), buf_slice(&q.b));

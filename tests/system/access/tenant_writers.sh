@@ -157,6 +157,21 @@ test_the_controller_leaves_after_the_last_writer() {
 	px fsck
 }
 
+test_remnants_of_its_deleted_volume_stay_out_of_the_store() {
+	px volume create /gone
+	px access grant mount gone --volume /gone
+	px access revoke gone
+	px volume set /gone --quota 1G
+	echo remnant >"$MNT/gone/file"
+	"$PROG/damage" "$EP" no-name /gone/file
+	px volume rm /gone
+	soon exits 4 'its volume is gone.*--adopt-all' px fsck --repair
+	[ ! -e "$MNT/lost+found" ]
+	exits 16 'needs --repair' px fsck --adopt-all
+	exits 1 ': repaired' px fsck --repair --adopt-all
+	grep -r remnant "$MNT/lost+found"
+}
+
 at_prompt() {
 	local PATH=${PAXFS%/*}:$PATH
 	if [ "$1" = web1 ]; then PAXFS_KEY_DIR=$T/web1 PAXFS_ENDPOINTS='' eval "$2"; else eval "$2"; fi

@@ -149,8 +149,8 @@ test_lost_files_stay_in_their_volume() {
 	for path in volume/{file,dir} stuck/file; do damage no-name "/$path"; done
 	expect 1 "$PAXFS" fsck --repair
 	[ "$(grep -rl kept "$MNT/volume/lost+found" | wc -l)" = 2 ]
-	"$PAXFS" fsck -o json | jq -e '.problems == 0 and .foreign == 1'
-	grep -rl kept "$MNT/lost+found" | xargs rm
+	"$PAXFS" fsck -o json | jq -e '.problems == 0 and .foreign == 0'
+	grep kept "$MNT/stuck/#"*
 	rm -r "$MNT"/{volume,stuck}
 }
 test_the_counter_of_numbers() {

@@ -1,4 +1,5 @@
 /* Trusted programs meet the records that a faulty tenant can write in its volume. */
+#include "fs/fsck/fsck.h"
 #include "fs/rights/file_call.h"
 #include "fs/tree/fs_tree_compare.h"
 #include "fs/tree/fs_tree_empty.h"
@@ -13,7 +14,7 @@
 #define ROOT FS_ROOT_INO
 
 static fs_ino vol;
-static struct kv_layout layout;
+static bool had_writer;
 
 /* As FSC_CASE, with the volume "/vol". The forged records may stay. */
 #define TENANT_CASE(name)                                                                          \
@@ -27,7 +28,7 @@ static struct kv_layout layout;
 	{                                                                                          \
 		struct fsx *x = fsx_new(4, 1);                                                     \
                                                                                                    \
-		layout.version = KV_FIRST_VERSION(0) + 1;                                          \
+		had_writer = true;                                                                 \
 		fsx_call(x, name##_fiber, fsx_mount(x));                                           \
 		fsx_free(x);                                                                       \
 	}                                                                                          \
@@ -213,7 +214,7 @@ TENANT_CASE(a_view_makes_a_volume)
 	struct fs_attr a;
 
 	vc_begin(&v, m);
-	m->fs->b.client = (void *)&layout;
+	m->fs->b.client = (void *)&vol;
 	CHECK_OK(fs_volume_make(v.in.fs, &fsc_cred, ROOT, slice_str("new"), (struct volume_size){0},
 				&a));
 	m->fs->b.client = NULL;
@@ -250,13 +251,8 @@ TENANT_CASE(a_user_never_climbs_out_of_the_volume)
 
 WRAP(int, kv_volume_get, struct kv_client *c UNUSED, uint32_t id UNUSED, struct kv_volume *out)
 {
-	*out = (struct kv_volume){.root = vol};
+	*out = (struct kv_volume){.root = vol, .had_writer = had_writer};
 	return 0;
-}
-
-WRAP(const struct kv_layout *, kv_client_layout, struct kv_client *c UNUSED)
-{
-	return &layout;
 }
 
 WRAP(bool, kv_client_has_subscribers, const struct kv_client *c UNUSED)
@@ -269,7 +265,7 @@ static uint64_t repair(struct fsx_mount *m)
 {
 	struct fsd_told t;
 
-	m->fs->b.client = (void *)&layout;
+	m->fs->b.client = (void *)&vol;
 	fsd_fsck(m, true, &t);
 	m->fs->b.client = NULL;
 	fsd_release(&t);
@@ -292,7 +288,6 @@ static void zero_links(struct fsx *x, const struct txn_mini *mini UNUSED)
 
 TENANT_CASE(a_root_without_links_sends_nothing_outside)
 {
-	layout.version = KV_FIRST_VERSION(1);
 	(void)forge_twin(m, ROOT);
 	m->x->before = zero_links;
 	(void)repair(m);
@@ -302,7 +297,17 @@ TENANT_CASE(a_root_without_links_sends_nothing_outside)
 	CHECK_TRUE(fsc_ino(m, fsc_ino(m, vol, "lost+found"), "#1") != 0);
 }
 
-TENANT_CASE(only_a_rescue_explains_files_without_a_root)
+TENANT_CASE(a_root_with_a_name_is_never_reaped)
+{
+	struct fs_inode rec;
+
+	fsd_set_field(m, vol, FS_F_NLINK, 0);
+	CHECK_OK(fs__inode_decode(buf_slice(&fsd_inode(m, vol)->value), &rec));
+	CHECK_ERR(ck__fix_no_reap(&(struct ck){.fs = m->fs}, vol, &rec), ERR_CONDITION);
+	CHECK_INT_EQ(fsx_count(m->x, FS_KIND_REAP), 0);
+}
+
+TENANT_CASE(files_of_a_deleted_volume_stay_without_a_name)
 {
 	fs_ino twin = forge_twin(m, ROOT);
 
@@ -312,7 +317,7 @@ TENANT_CASE(only_a_rescue_explains_files_without_a_root)
 	fsd_put_dentry(m, vol, "f", twin, FS_T_FILE); /* fsck makes the root anew */
 	CHECK_U64_EQ(repair(m), 1);
 	CHECK_INT_EQ(fsc_entries(m, ROOT), 0);
-	layout.version = KV_FIRST_VERSION(1);
+	had_writer = false;
 	CHECK_U64_EQ(repair(m), 0);
 	CHECK_INT_EQ(fsc_entries(m, fsc_ino(m, ROOT, "lost+found")), 1);
 }
@@ -332,6 +337,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_user_never_climbs_out_of_the_volume),
 	CHECK_TEST(a_file_named_lost_and_found_sends_nothing_outside),
 	CHECK_TEST(a_root_without_links_sends_nothing_outside),
-	CHECK_TEST(only_a_rescue_explains_files_without_a_root),
+	CHECK_TEST(a_root_with_a_name_is_never_reaped),
+	CHECK_TEST(files_of_a_deleted_volume_stay_without_a_name),
 };
 CHECK_MAIN(tests)

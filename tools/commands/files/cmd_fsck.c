@@ -14,7 +14,8 @@
 #include "tools/output/screen.h"
 
 static const char help[] =
-	"usage: paxfs fsck [--repair] [--memory SIZE] [--quiet | --progress] [-o json]\n\n"
+	"usage: paxfs fsck [--repair [--adopt-all]] [--memory SIZE]\n"
+	"                  [--quiet | --progress] [-o json]\n\n"
 	"Checks the shard map against the groups, and then the whole file system, while\n"
 	"it is in use. Reports a problem only if a second look confirms it. Each line\n"
 	"names the problem and, in parentheses, its group and path.\n\n";
@@ -44,7 +45,7 @@ struct told {		   /* a problem; a later pass may have mended what an earlier one
 
 struct fsck_args {
 	struct cli_client_options o;
-	bool repair, quiet, progress;
+	bool repair, adopts_all, quiet, progress;
 	struct told *told;
 	json_t *foreign; /* paths; owned */
 	uint64_t memory, shown;
@@ -76,7 +77,10 @@ static void show(const struct fsck_args *a, const struct told *t, int err)
 {
 	screen_printf(stdout, "%s (group %u%s%s)", t->text, (unsigned)t->group, t->path[0] ? ", " : "",
 		      t->path);
-	if (a->repair && err)
+	if (a->repair && err == ERR_CROSS_VOLUME)
+		printf(": not repaired: its volume is gone, and a confined mount may have forged it; "
+		       "--adopt-all moves it to /lost+found");
+	else if (a->repair && err)
 		printf(": not repaired: %s", err_text(err));
 	else if (a->repair)
 		printf(t->outcome == FS_FSCK_MENDED ? ": repaired" : ": not repaired");
@@ -222,7 +226,7 @@ static int check_files(struct cli_session *s, struct fsck_args *a, struct fs_fsc
 {
 	struct fs_fsck_options o = {
 		.repair = a->repair, .volumes = true, .foreign = foreign, .memory = a->memory,
-		.problem = problem, .progress = progress, .ctx = a};
+		.adopts_all = a->adopts_all, .problem = problem, .progress = progress, .ctx = a};
 	struct msg m = {""};
 	struct kv_snap step;
 	int err = snapshot_find_step(s, &step, &m), rc = err || step.id ? CLI_OK : cli_open_fs(s);
@@ -284,6 +288,10 @@ int cmd_fsck(int argc, char **argv)
 		 "repair what can be repaired; files that have lost their\n"
 		 "name appear in /lost+found, or in that of their volume",
 		 .set = &a.repair},
+		{"--adopt-all",
+		 "use /lost+found also for files that a confined mount may\n"
+		 "have forged, if their volume is full or gone",
+		 .set = &a.adopts_all},
 		{"--memory SIZE",
 		 "limit of memory (default 1G); a larger file system\n"
 		 "takes one scan for each part that fits",
@@ -298,6 +306,10 @@ int cmd_fsck(int argc, char **argv)
 
 	if (!cli_parse(&l, argc, argv))
 		return l.status ? FSCK_USAGE : FSCK_CLEAN;
+	if (a.adopts_all && !a.repair) {
+		(void)cli_usage("fsck", "--adopt-all needs --repair");
+		return FSCK_USAGE;
+	}
 	a.quiet = a.quiet || (!a.progress && !isatty(STDERR_FILENO));
 	ran = cli_run(&a.o, CLI_CLIENT, run, &a);
 	rc = ran == CLI_USAGE ? (int)FSCK_USAGE : a.rc;

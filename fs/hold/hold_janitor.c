@@ -1,5 +1,5 @@
-/* The controller's stand-in for a trusted mount (README.md, "Tenants"). The usual fibers of a mount do
- * most of its work. */
+/* The controller's stand-in for a trusted mount (README.md, "Tenants"). The usual fibers of a mount
+ * do most of its work. */
 #include "base/bytes.h"
 #include "fs/hold/hold.h"
 #include "fs/volume.h"
@@ -84,7 +84,8 @@ static bool serve(const struct kv_janitor *j, struct fs *fs)
 	return is_done && j->duty(j->node) == KV_JANITOR_FINISHES;
 }
 
-/* A standby takes no record. The janitor waits there, because each new session costs log entries. */
+/* A standby takes no record. The janitor waits there, because each new session costs log entries.
+ */
 bool fs_volumes_be_janitor(const struct kv_janitor *j)
 {
 	struct fs_backend b;

@@ -401,7 +401,8 @@ static int copy_volumes(struct kv_client *source, struct kv_client *standby)
 					       .had_writer = v->had_writer};
 
 		if (v->root && (v->root != old->root || v->quota.bytes != old->quota.bytes ||
-				v->quota.inodes != old->quota.inodes || v->had_writer != old->had_writer))
+				v->quota.inodes != old->quota.inodes ||
+				v->had_writer != old->had_writer))
 			err = kv_volume_put(standby, &copy);
 	}
 	mem_free(theirs);

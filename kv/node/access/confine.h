@@ -7,10 +7,10 @@
 #include "kv/access/access.h"
 
 struct kv_confine_terms { /* of an allowed frame: what only the node can check */
-	uint64_t counter; /* the highest one among the numbers that it writes */
-	uint64_t stamp;	  /* of its COMMIT; or 0 */
-	bool reserves;	  /* it takes inode numbers */
-	bool is_bookkeeping; /* it names only records that no tenant can keep locked, as a renewal does */
+	uint64_t counter;    /* the highest one among the numbers that it writes */
+	uint64_t stamp;	     /* of its COMMIT; or 0 */
+	bool reserves;	     /* it takes inode numbers */
+	bool is_bookkeeping; /* like a renewal, it names only records that no tenant keeps locked */
 };
 
 bool kv_confine_allows(const struct kv_tenancy *t, uint8_t type, struct slice body,

@@ -1,19 +1,20 @@
-/* The mutations of a writing tenant. Trusted programs follow its pointers and obey its shared records,
- * so the rules look into values, too. fs/README.md and fs/hold/README.md have the formats. */
+/* The mutations of a writing tenant. Trusted programs follow its pointers and obey its shared
+ * records, so the rules look into values, too. fs/README.md and fs/hold/README.md have the formats.
+ */
 #include "base/u64.h"
 #include "base/volume_id.h"
 #include "kv/layout.h"
 #include "kv/node/access/confine_internal.h"
 
-#define INODE_SIZE    128u
-#define PARENT_OFFSET 96u
-#define DENTRY_SIZE   10u
-#define TIES	      128u /* the low bits of a name's hash are left to its tie */
-#define CHUNK_SIZE    512u /* bytes of an S record */
-#define CHUNKS	      (TENANT_FILE_SIZE_MAX / STRIPE_SIZE / (8 * CHUNK_SIZE))
-#define REAP_SIZE     24u
-#define BATCH_MAX     1024u	 /* orphans */
-#define NUMBERS_MAX   (3u * 1024u) /* that a mount reserves at once */
+#define INODE_SIZE	128u
+#define PARENT_OFFSET	96u
+#define DENTRY_SIZE	10u
+#define TIES		128u /* the low bits of a name's hash are left to its tie */
+#define CHUNK_SIZE	512u /* bytes of an S record */
+#define CHUNKS		(TENANT_FILE_SIZE_MAX / STRIPE_SIZE / (8 * CHUNK_SIZE))
+#define REAP_SIZE	24u
+#define BATCH_MAX	1024u	     /* orphans */
+#define NUMBERS_MAX	(3u * 1024u) /* that a mount reserves at once */
 #define META_HEAD(name) (TXN_KEY_HEAD + sizeof(name) - 1)
 
 /* ---- numbers ---- */

@@ -132,7 +132,7 @@ test_revoking_ends_its_writes_and_claims() {
 	local revoked
 	mount_as fast cache=fsync
 	mkdir "$MNT2/busy"
-	(i=0 && while : >"$MNT2/busy/$((i++ % 50))"; do :; done) 3>&- &
+	(while : >"$MNT2/busy/$((RANDOM % 50))"; do :; done) 3>&- &
 	remember writer $!
 	until_true 20 claims_places
 	freeze "$(pid_of tenant)" # it gives no claim back

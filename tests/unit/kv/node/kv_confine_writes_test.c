@@ -80,7 +80,8 @@ static struct slice words(const char *head, size_t count, const uint64_t *w)
 		be64_put(bytes + len + 8 * i, w[i]);
 	return slice_of(bytes, len + 8 * count);
 }
-#define WORDS(head, ...) words(head, sizeof((uint64_t[]){__VA_ARGS__}) / 8, (uint64_t[]){__VA_ARGS__})
+#define WORDS(head, ...)                                                                           \
+	words(head, sizeof((uint64_t[]){__VA_ARGS__}) / 8, (uint64_t[]){__VA_ARGS__})
 #define SHARED(kind, ...) key(FS_ROOT_INO, kind, WORDS("", __VA_ARGS__))
 #define QUEUE		  key(FS_ROOT_INO, 'Q', S(""))
 
@@ -161,7 +162,8 @@ static bool allows_as(enum way way)
 	if (way == REQUEST)
 		tsm_request_encode(&q, &call);
 	else if (way == PIECE)
-		tsm_command_piece(&call, &(struct tsm_large){client, .sequence = 8}, 10, buf_slice(&parts->body));
+		tsm_command_piece(&call, &(struct tsm_large){client, .sequence = 8}, 10,
+				  buf_slice(&parts->body));
 	else
 		buf_add_slice(&call, buf_slice(&parts->body));
 	txn_parts_release(parts, q.part_count);
@@ -210,7 +212,8 @@ static void values_have_their_size(void)
 	EXPECT(false, txn_patch(&m, key(FILE_, 'B', S(ZEROS)), BLOCK_SIZE, zeros(1)));
 	EXPECT(true, txn_cut(&m, key(FILE_, 'B', S(ZEROS)), 1));
 	EXPECT(false, txn_revert(&m, key(FILE_, 'B', S(ZEROS))));
-	EXPECT(true, txn_or(&m, key(FILE_, 'S', WORDS("", chunks - 1)), zeros(FS_STRIPES_CHUNK_BYTES)));
+	EXPECT(true,
+	       txn_or(&m, key(FILE_, 'S', WORDS("", chunks - 1)), zeros(FS_STRIPES_CHUNK_BYTES)));
 	EXPECT(false, txn_or(&m, key(FILE_, 'S', WORDS("", chunks)), zeros(1)));
 	EXPECT(false, txn_or(&m, key(FILE_, 'S', S(ZEROS)), zeros(FS_STRIPES_CHUNK_BYTES + 1)));
 	EXPECT(true, txn_put(&m, key(FILE_, 'G', S("\1")), zeros(FS_REAP_SIZE)));
@@ -285,8 +288,10 @@ static void pointers_change_only_as_a_whole(void)
 				    (from > 96 && from < 104) || (to > 96 && to < 104);
 
 			EXPECT(!cuts, set_inode(FILE_, from, to, FILE_, ROOT));
-			EXPECT(!cuts && (to <= 72 || from >= 80), set_inode(FILE_, from, to, OUTSIDE, 0));
-			EXPECT(!cuts && (to <= 96 || from >= 104), set_inode(FILE_, from, to, FILE_, 1));
+			EXPECT(!cuts && (to <= 72 || from >= 80),
+			       set_inode(FILE_, from, to, OUTSIDE, 0));
+			EXPECT(!cuts && (to <= 96 || from >= 104),
+			       set_inode(FILE_, from, to, FILE_, 1));
 		}
 	EXPECT(true, txn_add(&m, inode(FILE_), FS_F_DATA_VERSION, 1, false));
 	EXPECT(false, txn_add(&m, inode(FILE_), FS_F_DATA_ID, 1, false));
@@ -321,7 +326,8 @@ static void a_deleted_range_has_one_number(void)
 	EXPECT(false, txn_delete_range(&m, inode(FILE_), inode(OUTSIDE)));
 	EXPECT(false, txn_delete_range(&m, SHARED('M', SESSION), SHARED('M', SESSION + 9)));
 	EXPECT(false, txn_delete_range(&m, SHARED('H', FILE_, 0), SHARED('H', OUTSIDE, 0)));
-	EXPECT(false, txn_delete_range(&m, meta(WORDS("lock-wait/", 1, 1, 1)), meta(S("lock-wait0"))));
+	EXPECT(false,
+	       txn_delete_range(&m, meta(WORDS("lock-wait/", 1, 1, 1)), meta(S("lock-wait0"))));
 }
 
 static void the_node_learns_the_highest_counter(void)
@@ -355,10 +361,12 @@ static void batches_are_only_appended(void)
 	EXPECT(false, append(4, 5, 5, record(16, SESSION, ROOT)));
 	EXPECT(false, append(4, 5, 5, record(24, SESSION, FILE_)));
 	EXPECT(false, append(4, 5, 5, record(8, SESSION, FILE_)));
-	EXPECT(false, append(4, 5, 5, record(16, SESSION, FILE_)); txn_set_u64(&m, QUEUE, FS_F_HEAD, 1));
+	EXPECT(false, append(4, 5, 5, record(16, SESSION, FILE_));
+	       txn_set_u64(&m, QUEUE, FS_F_HEAD, 1));
 	EXPECT(false, txn_set_u64(&m, QUEUE, FS_F_HEAD, 5));
 	EXPECT(false, txn_put(&m, SHARED('Q', 0), record(16, SESSION, FILE_)));
-	EXPECT(false, txn_if_field_u64(&m, QUEUE, FS_F_CHANGES, 4); txn_set_u64(&m, QUEUE, FS_F_HEAD, 5));
+	EXPECT(false, txn_if_field_u64(&m, QUEUE, FS_F_CHANGES, 4);
+	       txn_set_u64(&m, QUEUE, FS_F_HEAD, 5));
 	EXPECT(false, txn_if_field_u64(&m, SHARED('M', SESSION), FS_F_CURSOR, 4);
 	       txn_set_u64(&m, QUEUE, FS_F_HEAD, 5));
 }
@@ -386,7 +394,8 @@ static void only_trusted_mounts_inherit_batches(void)
 	EXPECT(false, append(4, 5, 5, record(16, 99, FILE_)));
 	EXPECT(true, append(4, 5, 5, record(16, 99, FILE_)); give_away(99, 0));
 	EXPECT(false, append(4, 5, 5, record(16, SESSION, FILE_)); give_away(98, 0));
-	EXPECT(false, append(4, 5, 5, record(16, SESSION, FILE_)); give_away(99, FS_CLEANER_OF_TENANT));
+	EXPECT(false, append(4, 5, 5, record(16, SESSION, FILE_));
+	       give_away(99, FS_CLEANER_OF_TENANT));
 }
 
 static void only_its_own_batches_change(void)
@@ -459,7 +468,8 @@ static void it_orders_moves_and_waits_for_its_locks(void)
 
 static void it_owns_only_its_directories(void)
 {
-	EXPECT(true, txn_put_always(&m, meta(WORDS("exclusive/", 1, ROOT)), record(16, 1, SESSION)));
+	EXPECT(true,
+	       txn_put_always(&m, meta(WORDS("exclusive/", 1, ROOT)), record(16, 1, SESSION)));
 	EXPECT(false, txn_put(&m, meta(WORDS("exclusive/", 1, ROOT)), record(16, 1, SESSION + 1)));
 	EXPECT(false, txn_delete(&m, meta(WORDS("exclusive/", 1, OUTSIDE))));
 	EXPECT(false, txn_delete(&m, meta(WORDS("exclusive/", 1, OUTSIDE, ROOT))));
@@ -475,14 +485,16 @@ static void an_intent_only_asks_for_absence(void)
 	uint8_t k[INTENT_KEY_SIZE];
 
 	EXPECT(true, txn_if_absent(&m, intent_key(k, inode(FILE_), INTENT_FITS)));
-	EXPECT(false, txn_if_range_empty(&m, intent_key(k, inode(FILE_), INTENT_FITS), inode(OUTSIDE)));
+	EXPECT(false,
+	       txn_if_range_empty(&m, intent_key(k, inode(FILE_), INTENT_FITS), inode(OUTSIDE)));
 	EXPECT(false, txn_if_absent(&m, key_at(5, 0, 'I', S(""))));
 }
 
 static void shared_records_never_wait_for_files(void)
 {
 	EXPECT(true, txn_delete(&m, SHARED('H', FILE_, SESSION)); txn_delete(&m, inode(FILE_)));
-	EXPECT(true, txn_delete(&m, SHARED('H', FILE_, SESSION)); txn_get(&m, SHARED('M', SESSION)));
+	EXPECT(true, txn_delete(&m, SHARED('H', FILE_, SESSION));
+	       txn_get(&m, SHARED('M', SESSION)));
 	EXPECT(true, txn_get(&m, QUEUE); txn_get(&m, SHARED('M', SESSION)));
 	EXPECT(true, txn_get(&m, meta(S("rename-order"))); txn_delete(&m, inode(FILE_)));
 	EXPECT(false, txn_get(&m, QUEUE); txn_delete(&m, inode(FILE_)));
@@ -536,7 +548,8 @@ static void notices_concern_its_files(void)
 		kv_hint_encode(&notices, KV_HINT_CLOSED, inode(FILE_));
 		kv_hint_encode(&notices, KV_HINT_CLOSED, inode(ino));
 		kv_feed_request_encode(
-			&b, &(struct kv_feed_request){KV_FEED_NOTICES, .notices = buf_slice(&notices)});
+			&b,
+			&(struct kv_feed_request){KV_FEED_NOTICES, .notices = buf_slice(&notices)});
 		buf_release(&notices);
 		CHECK_INT_EQ(allows(KV_WATCH, &b), ino == FILE_);
 	}

@@ -54,7 +54,8 @@ enum kv_level_source {
 	X(LOST_BLOCKS, 7, MARK, "giving up unreadable blocks", true)                               \
 	X(EARLY_RECORDS, 7, MARK, "faster large writes to slow disks", false)                      \
 	X(TENANTS, 7, MARK, "confined mounts", true)                                               \
-	X(NEAR_STRIPES, 8, MARK, "version 3 of the file system", false)
+	X(NEAR_STRIPES, 8, MARK, "version 3 of the file system", false)                            \
+	X(WRITERS, 8, MARK, "a confined mount that writes", false)
 
 #define X(name, level, source, text, advertised) KV_FEATURE_##name,
 enum kv_feature { KV_FEATURES(X) KV_FEATURE_COUNT };

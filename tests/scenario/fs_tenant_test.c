@@ -76,11 +76,18 @@ static int reserve(uint64_t ns)
 
 static bool is_stored(const struct fs_key *k)
 {
-	struct buf value = BUF_INIT;
-	int err = kvf_get(&f, fs__key_slice(k), &value);
+	struct txn_result r;
+	struct txn_mini probe;
+	int err;
 
-	buf_release(&value);
-	return err != ERR_NOT_FOUND;
+	txn_mini_init(&probe);
+	txn_result_init(&r);
+	txn_if_absent(&probe, fs__key_slice(k));
+	err = txn_exec(kv_client_executor(trusted), &probe, &r);
+	CHECK_TRUE(err == 0 || err == ERR_CONDITION);
+	txn_result_release(&r);
+	txn_mini_release(&probe);
+	return err != 0;
 }
 
 static void numbers_stay_near_the_counter(void)
@@ -179,7 +186,9 @@ static void story(struct kvf *k)
 {
 	struct fs_backend b;
 
-	CHECK_OK(kvf_create(k, 3));
+	CHECK_OK(kvf_init(k, 1, 3));
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_TENANTS}));
+	CHECK_OK(kvf_shut(k));
 	for (uint32_t g = 0; g < 2; g++) {
 		CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_LEAD, .group = g, .node = 3}));
 		AWAIT(kv_replica_serving(here->list[g]->replica));
@@ -191,6 +200,8 @@ static void story(struct kvf *k)
 	pass.key = guest.key;
 	pass.tenancy.writes = true;
 	CHECK_OK(kv_tenancy_add(&pass.tenancy, NUMBER(2), slice_str("/volume")));
+	CHECK_ERR(kvf_access(k, KV_ACCESS_GRANT, &pass), ERR_CONDITION);
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_WRITERS}));
 	CHECK_OK(kvf_access(k, KV_ACCESS_GRANT, &pass));
 	CHECK_OK(kv_transport_net_new(k->loop, &guest.transport));
 	kv_transport_net_guard(guest.transport, &guest.guard);

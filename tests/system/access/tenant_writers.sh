@@ -31,11 +31,11 @@ found_store() {
 	for node in 1 2 3; do serve $node --id $node; done
 	make_store create --groups 4
 	px volume create --parents /sites/shop --quota 1G
-	grant shop
-	grant fast --cache-fsync
 }
 test_start() {
 	found_store
+	grant shop
+	grant fast --cache-fsync
 	px mount "$EP" "$MNT"
 }
 
@@ -94,12 +94,12 @@ stays_open() { # stays_open DIRECTORY COMMAND...: the command removes `open` els
 	soon has_no_files
 }
 remove_as_tenant() { mount_as shop && rm "$MNT2/open" && umount "$MNT2"; }
-remove_with() { "$1" mount "$EP" "$MNT" && rm "$V/open" && umount "$MNT" && soon holds clients 'length == 2'; }
+remove_as_admin() { px mount "$EP" "$MNT" && rm "$V/open" && umount "$MNT" && soon holds clients 'length == 2'; }
 test_deleted_files_stay_open_in_both_directions() {
 	stays_open "$V" remove_as_tenant
 	umount "$MNT"
 	mount_as shop
-	stays_open "$MNT2" remove_with "$PAXFS"
+	stays_open "$MNT2" remove_as_admin
 	no_refusals
 }
 
@@ -182,16 +182,17 @@ test_the_manual() {
 	[ "$(cat "$MNT/sites/blog/file")" = one ]
 }
 
-test_a_released_mount_keeps_its_open_files() {
+test_a_store_with_released_clients_takes_no_writer() {
 	[ -x "$LEVEL6" ] || { skip "needs make releases" && return; }
 	clear_away
 	rm "$T"/*.key "$PAXFS_KEY_DIR"/*.pin
 	for_releases found_store
-	"$LEVEL6" access ls | grep '^shop  *user'
+	exits 1 'refuses older clients' grant shop
+	follow 'paxfs upgrade' "s|^paxfs|$PAXFS|"
+	grant shop
 	mount_as shop
-	stays_open "$MNT2" remove_with "$LEVEL6"
-	px upgrade --file-system -t 60
-	touch "$MNT2"/{1..3000} # the later numbers are 2^35 higher
+	touch "$MNT2/file"
+	"$LEVEL6" access ls | grep '^shop  *user'
 	no_refusals
 }
 run_tests

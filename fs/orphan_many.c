@@ -100,7 +100,8 @@ static int delete_small(struct fs *fs, struct many *s)
 			     fs__op_value(&reads, 2 * i + 1));
 	if (!err && op.m.mut_count > 0)
 		err = exec_deletions(&op, s);
-	if (err == ERR_CONDITION || err == ERR_ELSEWHERE || fs__err_transient(err)) {
+	if (err == ERR_CONDITION || err == ERR_ELSEWHERE || err == ERR_TOO_BIG ||
+	    fs__err_transient(err)) {
 		memset(s->alone, true, sizeof(s->alone));
 		err = 0;
 	}

@@ -5,17 +5,17 @@
 
 typedef unsigned long long ull;
 
-static uint32_t count_dead(struct ck *c, const struct lock_list *l)
+static uint32_t count_dead(struct ck *c, uint32_t volume, const struct lock_list *l)
 {
 	uint32_t n = 0;
 
 	for (uint32_t i = 0; i < l->count; i++)
-		n += lock__session_dead(c->fs, l->v[i].session);
+		n += lock__session_dead(c->fs, volume, l->v[i].session);
 	return n;
 }
 
 /* A repair must not trust an earlier answer: that session may have ended since. */
-static int ask_sessions(struct ck *c, const struct lock_list *l)
+static int ask_sessions(struct ck *c, uint32_t volume, const struct lock_list *l)
 {
 	uint64_t since_ns = ck__repairs(c) ? env_mono_ns(c->fs->b.env) : lock__lately(c->fs);
 	int err = 0;
@@ -23,7 +23,7 @@ static int ask_sessions(struct ck *c, const struct lock_list *l)
 	for (uint32_t i = 0; i < l->count && err >= 0; i++) {
 		const struct fs_lock *one = &l->v[i];
 
-		err = lock__sessions_of(c->fs, &one, 1, since_ns);
+		err = lock__sessions_of(c->fs, volume, &one, 1, since_ns);
 	}
 	return err < 0 ? err : 0;
 }
@@ -32,14 +32,15 @@ static int ask_sessions(struct ck *c, const struct lock_list *l)
 static int of_the_dead(struct ck *c, struct lock_node *n)
 {
 	bool tried = ck__repairs(c);
-	uint32_t dead;
-	int err = ask_sessions(c, &n->table.held);
+	uint32_t volume = volume_of(n->ino), dead = 0;
+	int err = ask_sessions(c, volume, &n->table.held);
 
 	if (!err)
-		err = ask_sessions(c, &n->table.waiters);
+		err = ask_sessions(c, volume, &n->table.waiters);
 	if (!err)
 		err = lock__refresh(c->fs, n);
-	dead = err ? 0 : count_dead(c, &n->table.held) + count_dead(c, &n->table.waiters);
+	if (!err)
+		dead = count_dead(c, volume, &n->table.held) + count_dead(c, volume, &n->table.waiters);
 	if (dead == 0)
 		return err;
 	ck__line(c, "inode %llu has %lu locks of mounts that ended", ck__ino(n->ino),

@@ -15,6 +15,14 @@ void hold__add(struct hold_list *l, fs_ino ino)
 	l->v[l->count++] = ino;
 }
 
+void hold__add_once(struct hold_list *l, uint64_t number)
+{
+	for (uint32_t i = 0; i < l->count; i++)
+		if (l->v[i] == number)
+			return;
+	hold__add(l, number);
+}
+
 void hold__add_all(struct hold_list *l, const struct hold_list *from)
 {
 	for (uint32_t i = 0; i < from->count; i++)
@@ -363,6 +371,8 @@ static int finish_all(struct fs *fs)
 		err = hold__finish(fs, b);
 		if (!err)
 			hold__batch_drop(fs, b);
+		if (!err && TAILQ_EMPTY(&fs->holds->batches) && fs->holds->lacks_batches)
+			err = hold__adopt(fs, 0);
 	}
 	return err;
 }

@@ -28,6 +28,7 @@
 #define HOLD_FOUND_MAX	  16384u	  /* or until so many other inodes were found */
 #define HOLD_AT_ONCE_SIZE (1u << 20)	  /* such a file in a volume skips the list */
 #define HOLD_AT_ONCE_LAG  1024u		  /* unless the mount is so many batches behind */
+#define HOLD_BATCHES_MAX  4096u		  /* of its own in memory; the queue has the others */
 #define HOLD_LEAVE_TRIES  100u
 #define HOLD_VERSION_ANY  UINT64_MAX /* of Q: not known */
 
@@ -36,6 +37,7 @@ struct hold_list { /* of inodes */
 	uint32_t count, cap;
 };
 void hold__add(struct hold_list *l, fs_ino ino);
+void hold__add_once(struct hold_list *l, uint64_t number); /* for short lists */
 void hold__add_all(struct hold_list *l, const struct hold_list *from);
 void hold__take(struct hold_list *to, struct hold_list *from, uint32_t max); /* the first ones */
 void hold__release(struct hold_list *l);
@@ -76,6 +78,8 @@ struct fs_holds {
 	bool listing;	       /* a fiber works them off */
 	struct fiber_cond room; /* for `fresh` to get shorter */
 	TAILQ_HEAD(, hold_batch) batches;
+	uint32_t batch_count;
+	bool lacks_batches; /* the queue has further ones of this mount */
 	bool finishing; /* a fiber waits for their grace periods */
 	bool cleaning;	/* one clears up after the dead mounts */
 

@@ -11,7 +11,6 @@
 
 static bool note_session(void *sessions, const struct txn_item *it)
 {
-	struct hold_list *l = sessions;
 	uint64_t session = 0;
 	uint32_t count;
 
@@ -19,11 +18,8 @@ static bool note_session(void *sessions, const struct txn_item *it)
 		session = be64_get(it->key.p + FS_KEY_HEAD + 8);
 	else if (it->key.len == FS_KEY_HEAD + 8u)
 		(void)fs__batch_decode(it->value, &session, &count);
-	for (uint32_t i = 0; session && i < l->count; i++)
-		if (l->v[i] == session)
-			return true;
 	if (session)
-		hold__add(l, session);
+		hold__add_once(sessions, session);
 	return true;
 }
 

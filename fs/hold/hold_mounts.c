@@ -205,7 +205,7 @@ static bool gather(void *ctx, const struct txn_item *it)
 	if (it->key.len == FS_KEY_HEAD + 16u &&
 	    be64_get(it->key.p + FS_KEY_HEAD + 8) == g->session)
 		hold__add(&g->inos, be64_get(it->key.p + FS_KEY_HEAD));
-	return true;
+	return g->inos.count < HOLD_LIST_MAX;
 }
 
 int hold__take_over(struct fs *fs, uint64_t session)
@@ -213,10 +213,12 @@ int hold__take_over(struct fs *fs, uint64_t session)
 	struct gathering g = {.session = session};
 	int err = hold__adopt(fs, session);
 
-	if (!err)
+	for (bool more = true; !err && more; more = g.inos.count == HOLD_LIST_MAX) {
+		g.inos.count = 0;
 		err = hold__scan(fs, FS_KIND_HOLD, NULL, true, gather, &g);
-	if (!err && g.inos.count > 0)
-		err = hold__let_go(fs, &g.inos, session);
+		if (!err && g.inos.count > 0)
+			err = hold__let_go(fs, &g.inos, session);
+	}
 	hold__release(&g.inos);
 	return err;
 }
@@ -272,7 +274,8 @@ static void drop_ended_locks(struct fs *fs, fs_ino ino, const struct fs_lock *l)
 {
 	struct lock_node *n = lock__node_get(fs, ino);
 
-	if (lock__sessions_of(fs, &l, 1, UINT64_MAX) > 0 && lock__turn_take_as_task(n) == 0) {
+	if (lock__sessions_of(fs, volume_of(ino), &l, 1, UINT64_MAX) > 0 &&
+	    lock__turn_take_as_task(n) == 0) {
 		if (!n->delegated && lock__refresh(fs, n) == 0)
 			(void)lock__drop_dead(fs, n);
 		lock__turn_give(n);

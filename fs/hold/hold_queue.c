@@ -70,8 +70,11 @@ static void batch_add(struct fs *fs, uint64_t number, const struct hold_list *in
 {
 	struct hold_batch *b;
 
-	if (batch_find(fs->holds, number))
+	if (fs->holds->batch_count == HOLD_BATCHES_MAX)
+		fs->holds->lacks_batches = true;
+	if (fs->holds->batch_count == HOLD_BATCHES_MAX || batch_find(fs->holds, number))
 		return;
+	fs->holds->batch_count++;
 	b = mem_must_alloc(sizeof(*b));
 	b->number = number;
 	hold__add_all(&b->inos, inos);
@@ -81,6 +84,7 @@ static void batch_add(struct fs *fs, uint64_t number, const struct hold_list *in
 void hold__batch_drop(struct fs *fs, struct hold_batch *b)
 {
 	TAILQ_REMOVE(&fs->holds->batches, b, link);
+	fs->holds->batch_count--;
 	hold__release(&b->inos);
 	mem_free(b);
 }
@@ -249,10 +253,14 @@ int hold__adopt(struct fs *fs, uint64_t of)
 {
 	uint64_t self = fs->holds->session;
 	struct owners o = {.fs = fs, .from = of ? of : self, .to = self, .adopt = true};
-	int err = hold__scan(fs, FS_KIND_QUEUE, NULL, false, change_owner, &o);
+	bool lacked = fs->holds->lacks_batches;
+	int err;
 
+	fs->holds->lacks_batches = false;
+	err = hold__scan(fs, FS_KIND_QUEUE, NULL, false, change_owner, &o);
 	if (!err)
 		err = o.err;
+	fs->holds->lacks_batches |= err && lacked;
 	if (!err)
 		hold__kick_batches(fs);
 	return err;

@@ -260,9 +260,9 @@ static void finisher(struct fs *fs, struct fs_task *t)
 	uint64_t session;
 	int err;
 
-	while (!t->stop && !h->lost && !TAILQ_EMPTY(&h->batches)) {
+	while (!t->stop && !h->lost && (!TAILQ_EMPTY(&h->batches) || h->lacks_batches)) {
 		session = h->session;
-		err = finish_once(fs, t, &suspect);
+		err = TAILQ_EMPTY(&h->batches) ? hold__adopt(fs, 0) : finish_once(fs, t, &suspect);
 		if (err == ERR_SESSION && h->session == session)
 			h->lost = true;
 		if (err)
@@ -356,7 +356,7 @@ static void add_giving_up(struct fs_op *op, const struct fs_op *reads, const str
 		txn_delete(&op->m, fs__key_slice(&k));
 		if (v->status || fs__reap_decode(v->value, &g))
 			continue;
-		mark = g.asked;
+		mark = v->value.p[FS_F_ASKED.offset]; /* a tenant may have stored any byte */
 		fs__key_reap(&k, l->v[i], FS_REAP_INODE);
 		txn_if_field(&op->m, fs__key_slice(&k), FS_F_ASKED, slice_of(&mark, 1));
 		if (!g.asked)

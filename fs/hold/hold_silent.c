@@ -114,7 +114,7 @@ static bool take_holder(void *ctx, const struct txn_item *it)
 
 	if (it->key.len == FS_KEY_HEAD + 16u &&
 	    (!h->volume || volume_of(be64_get(it->key.p + FS_KEY_HEAD)) == h->volume))
-		hold__add(&h->sessions, be64_get(it->key.p + FS_KEY_HEAD + 8));
+		hold__add_once(&h->sessions, be64_get(it->key.p + FS_KEY_HEAD + 8));
 	return true;
 }
 

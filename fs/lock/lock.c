@@ -393,7 +393,8 @@ static const struct fs_lock *in_the_way(const struct lock_call *c)
 		first = first_of(first, l);
 	at = 0;
 	while (!n->delegated && (l = lock_table_blocker(&n->table, &c->want, &at)) != NULL)
-		if (l->session != c->want.session && !lock__session_dead(c->fs, l->session) &&
+		if (l->session != c->want.session &&
+		    !lock__session_dead(c->fs, volume_of(n->ino), l->session) &&
 		    (l->kind == FS_LOCK_DELEGATION || !lock__is_foreign(c->fs, &n->table)))
 			first = first_of(first, l); /* a delegation hides stale locks */
 	return first;

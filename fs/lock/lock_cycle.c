@@ -13,6 +13,7 @@
 #include "kv/layout.h"
 
 #define ASK_MAX	      32u /* owners of one request */
+#define STEPS_MAX     (1u << 26) /* comparisons; forged records could stall the mount with more */
 #define WAITS_MAX     64u /* of an owner: threads of a process */
 
 /* ---- the index of waiters ---- */
@@ -126,6 +127,7 @@ struct search {
 	/* owners: those that the call waits for in the end, by these tables; those looked up already */
 	struct fs_lock reached[FS_LOCK_OWNERS_MAX], asked[FS_LOCK_OWNERS_MAX];
 	uint32_t reached_count, asked_count;
+	uint64_t steps;
 };
 
 static bool is_among(const struct fs_lock *v, uint32_t count, const struct fs_lock *l)
@@ -148,8 +150,11 @@ static void reach_blockers(struct search *s, const struct lock_table *t, const s
 	const struct fs_lock *l;
 	uint32_t at = 0;
 
-	while ((l = lock_table_blocker(t, want, &at)) != NULL)
+	s->steps += t->held.count;
+	while (s->steps < STEPS_MAX && (l = lock_table_blocker(t, want, &at)) != NULL) {
+		s->steps += s->reached_count;
 		reach(s, l);
+	}
 }
 
 static bool is_older(const struct fs_lock *a, const struct fs_lock *b)
@@ -165,7 +170,8 @@ static void reach_from(struct search *s, const struct fs_lock *who)
 	for (uint32_t i = 0; i < s->ino_count; i++) {
 		const struct lock_list *w = &s->tables[i].waiters;
 
-		for (uint32_t k = 0; k < w->count; k++)
+		s->steps += w->count;
+		for (uint32_t k = 0; s->steps < STEPS_MAX && k < w->count; k++)
 			if (indexed(&w->v[k]) && fs__lock_same_owner(&w->v[k], who) &&
 			    is_older(&w->v[k], &s->c->want))
 				reach_blockers(s, &s->tables[i], &w->v[k]);
@@ -182,7 +188,7 @@ static bool circle(struct search *s)
 
 		if (fs__lock_same_owner(&who, &s->c->want))
 			return true;
-		if (!lock__session_dead(s->c->fs, who.session))
+		if (!lock__session_dead(s->c->fs, LOCK_SEARCH_VOLUME, who.session))
 			reach_from(s, &who);
 	}
 	return false;
@@ -243,7 +249,7 @@ static int ask_page(struct search *s, struct fs_op *op, uint32_t *at)
 		struct fs_key from, to;
 
 		if (s->asked_count == FS_LOCK_OWNERS_MAX || is_among(s->asked, s->asked_count, l) ||
-		    lock__session_dead(s->c->fs, l->session))
+		    lock__session_dead(s->c->fs, LOCK_SEARCH_VOLUME, l->session))
 			continue;
 		s->asked[s->asked_count++] = *l;
 		index_prefix(&from, l);
@@ -285,7 +291,7 @@ static int drop_dead(struct search *s, bool *some)
 	for (uint32_t r = 0; dead >= 0 && r < s->reached_count; r++) {
 		const struct fs_lock *l = &s->reached[r];
 
-		dead = lock__sessions_of(s->c->fs, &l, 1, now);
+		dead = lock__sessions_of(s->c->fs, LOCK_SEARCH_VOLUME, &l, 1, now);
 		for (uint32_t i = 0; dead > 0 && i < s->ino_count; i++)
 			*some |= lock_table_drop_session(&s->tables[i], l->session) > 0;
 	}
@@ -301,6 +307,8 @@ static int search(struct search *s, bool *found)
 	for (*found = false; !err; fresh = true) {
 		bool closed = circle(s);
 
+		if (s->steps >= STEPS_MAX)
+			return 0;
 		if (closed && fresh) {
 			err = drop_dead(s, &more);
 			*found = !err && !more;

@@ -21,8 +21,13 @@
 #define FS_LOCK_OWNERS_MAX  1024u	   /* and owners that it looks up */
 #define FS_LOCK_VERSION_ANY UINT64_MAX	   /* not known */
 
-struct lock_session { /* whether a session lives, as seen last */
-	uint64_t id, seen_ns; /* when the look began that saw it */
+/* A tenant's record may name an id that a later session gets. So what a mount has learnt of an id holds
+ * only for the records of one volume. */
+#define LOCK_SEARCH_VOLUME UINT32_MAX /* instead, for a search for deadlocks: it reads in any volume */
+
+struct lock_session {	      /* whether a session lives, as seen last */
+	uint64_t id, volume;  /* its key */
+	uint64_t seen_ns;     /* when the look began that saw it */
 	bool dead; /* for ever: ids are not used again */
 	UT_hash_handle hh;
 };
@@ -188,8 +193,8 @@ int lock__look_at_sessions(struct lock_call *c);
 bool lock__any_session_dead(struct lock_call *c); /* in a full record, all are in the way */
 uint64_t lock__lately(const struct fs *fs); /* FS_LOCK_ALIVE_NS ago */
 /* Those of a list of locks that nobody has looked at since @since_ns; 1 as above. */
-int lock__sessions_of(struct fs *fs, const struct fs_lock *const *locks, uint32_t count,
-		      uint64_t since_ns);
-bool lock__session_dead(const struct fs *fs, uint64_t session);
+int lock__sessions_of(struct fs *fs, uint32_t volume, const struct fs_lock *const *locks,
+		      uint32_t count, uint64_t since_ns);
+bool lock__session_dead(const struct fs *fs, uint32_t volume, uint64_t session);
 
 #endif

@@ -267,13 +267,13 @@ static int ours_of(uint64_t session, const struct lock_table *t, struct lock_tab
 	return err;
 }
 
-static uint32_t drop_dead(struct fs *fs, struct lock_table *t)
+static uint32_t drop_dead(struct fs *fs, fs_ino ino, struct lock_table *t)
 {
 	struct lock_session *s, *next;
 	uint32_t n = 0;
 
 	HASH_ITER(hh, fs->locks->sessions, s, next)
-		if (s->dead)
+		if (s->dead && s->volume == volume_of(ino))
 			n += lock_table_drop_session(t, s->id);
 	return n;
 }
@@ -327,7 +327,7 @@ static int change_once(struct lock_call *c, struct fs_op *op, lock_edit_fn *edit
 	lock_table_init(&t);
 	lock_table_init(&mine);
 	err = lock_table_copy(&t, &n->table);
-	more = !err && drop_dead(c->fs, &t) > 0;
+	more = !err && drop_dead(c->fs, n->ino, &t) > 0;
 	if (!err && n->unsure && *fresh)
 		err = settle(n, session, &t);
 	verdict = err ? err : edit(c, &t);

@@ -124,7 +124,7 @@ void lock__notice_look(const struct lock_call *c)
 
 	CHECK(c->n->busy);
 	while ((l = lock_table_blocker(&c->n->table, &c->want, &at)) != NULL) {
-		if (lock__session_dead(c->fs, l->session))
+		if (lock__session_dead(c->fs, volume_of(c->n->ino), l->session))
 			continue;
 		if (l->notice == 0 || l->session == c->want.session ||
 		    (l->session == r->session && (l->notice + ROUNDS - r->round) % ROUNDS > 1))

@@ -2,18 +2,19 @@
 #include "fs/lock/lock_internal.h"
 #include "kv/layout.h"
 
-static struct lock_session *session_find(const struct fs *fs, uint64_t id)
+static struct lock_session *session_find(const struct fs *fs, uint32_t volume, uint64_t id)
 {
+	const uint64_t key[] = {id, volume};
 	struct lock_session *s = NULL;
 
 	if (fs->locks)
-		HASH_FIND(hh, fs->locks->sessions, &id, sizeof(id), s);
+		HASH_FIND(hh, fs->locks->sessions, key, sizeof(key), s);
 	return s;
 }
 
-bool lock__session_dead(const struct fs *fs, uint64_t session)
+bool lock__session_dead(const struct fs *fs, uint32_t volume, uint64_t session)
 {
-	const struct lock_session *s = session_find(fs, session);
+	const struct lock_session *s = session_find(fs, volume, session);
 
 	return s && s->dead;
 }
@@ -28,25 +29,26 @@ static void forget_sessions(struct fs_locks *l)
 	}
 }
 
-static void note_session(struct fs *fs, uint64_t id, bool dead, uint64_t asked_ns)
+static void note_session(struct fs *fs, uint32_t volume, uint64_t id, bool dead, uint64_t asked_ns)
 {
-	struct lock_session *s = session_find(fs, id);
+	struct lock_session *s = session_find(fs, volume, id);
 
 	if (!s && HASH_COUNT(fs->locks->sessions) >= FS_LOCK_SESSIONS)
 		forget_sessions(fs->locks);
 	if (!s) {
 		s = mem_must_alloc(sizeof(*s));
 		s->id = id;
-		HASH_ADD(hh, fs->locks->sessions, id, sizeof(s->id), s);
+		s->volume = volume;
+		HASH_ADD(hh, fs->locks->sessions, id, sizeof(s->id) + sizeof(s->volume), s);
 	}
 	s->dead = dead;
 	s->seen_ns = asked_ns;
 }
 
-static bool to_be_asked(const struct fs *fs, uint64_t id, uint64_t since_ns, const uint64_t *asked,
-			uint32_t count)
+static bool to_be_asked(const struct fs *fs, uint32_t volume, uint64_t id, uint64_t since_ns,
+			const uint64_t *asked, uint32_t count)
 {
-	const struct lock_session *s = session_find(fs, id);
+	const struct lock_session *s = session_find(fs, volume, id);
 
 	for (uint32_t i = 0; i < count; i++)
 		if (asked[i] == id)
@@ -69,8 +71,8 @@ uint64_t lock__lately(const struct fs *fs)
 	return now > FS_LOCK_ALIVE_NS ? now - FS_LOCK_ALIVE_NS : 0;
 }
 
-int lock__sessions_of(struct fs *fs, const struct fs_lock *const *locks, uint32_t count,
-		      uint64_t since_ns)
+int lock__sessions_of(struct fs *fs, uint32_t volume, const struct fs_lock *const *locks,
+		      uint32_t count, uint64_t since_ns)
 {
 	uint64_t now = env_mono_ns(fs->b.env);
 	uint64_t ids[ASK_MAX];
@@ -81,9 +83,9 @@ int lock__sessions_of(struct fs *fs, const struct fs_lock *const *locks, uint32_
 
 	fs__op_begin(&op, fs);
 	for (uint32_t i = 0; i < count && n < ASK_MAX; i++) {
-		if (lock__session_dead(fs, locks[i]->session))
+		if (lock__session_dead(fs, volume, locks[i]->session))
 			dead = 1;
-		if (!to_be_asked(fs, locks[i]->session, since_ns, ids, n))
+		if (!to_be_asked(fs, volume, locks[i]->session, since_ns, ids, n))
 			continue;
 		ids[n++] = locks[i]->session;
 		session_key(&k, locks[i]->session);
@@ -94,7 +96,7 @@ int lock__sessions_of(struct fs *fs, const struct fs_lock *const *locks, uint32_
 	for (uint32_t i = 0; !err && i < n; i++) {
 		bool gone = fs__op_value(&op, i)->status == ERR_NOT_FOUND;
 
-		note_session(fs, ids[i], gone, now);
+		note_session(fs, volume, ids[i], gone, now);
 		dead |= gone;
 	}
 	fs__op_end(&op);
@@ -110,7 +112,7 @@ bool lock__any_session_dead(struct lock_call *c)
 		const struct fs_lock *l =
 			i < t->held.count ? &t->held.v[i] : &t->waiters.v[i - t->held.count];
 
-		dead = lock__sessions_of(c->fs, &l, 1, c->begin_ns);
+		dead = lock__sessions_of(c->fs, volume_of(c->n->ino), &l, 1, c->begin_ns);
 	}
 	return dead > 0;
 }
@@ -131,5 +133,6 @@ int lock__look_at_sessions(struct lock_call *c)
 		if (fs__lock_conflict(w, &c->want))
 			locks[n++] = w;
 	}
-	return lock__sessions_of(c->fs, locks, n, c->queued ? lock__lately(c->fs) : c->begin_ns);
+	return lock__sessions_of(c->fs, volume_of(c->n->ino), locks, n,
+				 c->queued ? lock__lately(c->fs) : c->begin_ns);
 }

@@ -184,7 +184,7 @@ int lock_table_set(struct lock_table *t, const struct fs_lock *want)
 {
 	struct fs_lock l = *want, piece[2];
 	struct lock_list out = {0};
-	int err = list_reserve(&out, t->held.count + 2); /* at most one entry is split */
+	int err = list_reserve(&out, 2 * t->held.count + 1); /* in a forged record, each may split */
 
 	for (uint32_t i = 0; !err && i < t->held.count; i++) {
 		const struct fs_lock *h = &t->held.v[i];

@@ -282,7 +282,7 @@ void txn__coord_proposed(struct tsm *t, struct slice bytes, const struct command
 	const struct client *cl = txn__client_find(t, cmd->id.client);
 	struct coord *c;
 
-	if (cl && cmd->id.sequence <= cl->mark)
+	if ((cl && cmd->id.sequence <= cl->mark) || cmd->parts[0].group != t->cfg.group)
 		return;
 	if (cmd->part_count < 2 || cmd->id.client == 0 || txn__coord_any(t, cmd->id) ||
 	    txn__tx_find(t, cmd->id) || txn__reply_kept(t, cmd->id) ||

@@ -277,6 +277,23 @@ static void a_read_without_votes_gives_up_its_locks(void)
 	CHECK_U64_EQ(s.locks, 0);
 }
 
+static void a_request_for_another_coordinator_prepares_nobody(void)
+{
+	struct txn_part parts[] = {{.group = 1}, {.group = 2}};
+	struct tsm_request q = {11, 1, .home = txf_slice(&key), .parts = parts, .part_count = 2};
+	struct buf b = BUF_INIT;
+
+	(void)txn_put(&m, txf_slice(&key), slice_str("x"));
+	parts[0].body = parts[1].body = txh_part(&m);
+	tsm_request_encode(&q, &b);
+	tsm_request_proposed(h.tsm[0], buf_slice(&b), h.now_ns);
+	tsm_audit(h.tsm[0]);
+	apply(b);
+	CHECK_ERR(txh_reply(&h, 11, 1), ERR_PROTO);
+	CHECK_TRUE(!txh_last(&h, TSM_SEND));
+	buf_release(&parts[0].body);
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 static const struct check_test tests[] = {
 	T(an_anonymous_request_answers_no_read),
@@ -290,5 +307,6 @@ static const struct check_test tests[] = {
 	T(a_lock_transaction_is_not_carried_out),
 	T(a_commit_outlives_its_client),
 	T(a_read_without_votes_gives_up_its_locks),
+	T(a_request_for_another_coordinator_prepares_nobody),
 };
 CHECK_MAIN(tests)

@@ -66,6 +66,7 @@ static struct hold_batch *batch_find(const struct fs_holds *h, uint64_t number)
 	return NULL;
 }
 
+/* A faulty tenant can give its batch to another one. The sweep after its end finds those orphans. */
 static void batch_add(struct fs *fs, uint64_t number, const struct hold_list *inos)
 {
 	struct hold_batch *b;
@@ -77,7 +78,9 @@ static void batch_add(struct fs *fs, uint64_t number, const struct hold_list *in
 	fs->holds->batch_count++;
 	b = mem_must_alloc(sizeof(*b));
 	b->number = number;
-	hold__add_all(&b->inos, inos);
+	for (uint32_t i = 0; i < inos->count; i++)
+		if (fs__may_reach(fs, inos->v[i]))
+			hold__add(&b->inos, inos->v[i]);
 	TAILQ_INSERT_TAIL(&fs->holds->batches, b, link);
 }
 

@@ -693,7 +693,36 @@ FSC_CASE(a_mount_joins_while_a_lone_one_ends_a_batch)
 	fs_file_close(file);
 }
 
+static void refuse_other_volumes(struct fsx *x, const struct txn_mini *m)
+{
+	(void)x;
+	for (uint32_t i = 0; i < m->read_count; i++)
+		CHECK_TRUE(volume_of_key(m->reads[i].key) != VOLUME_FIRST + 1);
+}
+
+/* The nodes would refuse each attempt to finish it, and all later batches would wait. */
+FSC_CASE(a_tenant_is_given_the_batch_of_another_volume)
+{
+	const struct fs_options o = {.volume = {(uint64_t)VOLUME_FIRST << VOLUME_SHIFT | 5, "/a"}};
+	struct fsx_mount *tenant = fsx_mount_with(m->x, &o);
+	uint8_t batch[FS_BATCH_HEAD + 8], queue[FS_QUEUE_SIZE];
+	struct fs_key k;
+
+	le64_put(batch, tenant->b.session);
+	le64_put(batch + FS_BATCH_HEAD, (uint64_t)(VOLUME_FIRST + 1) << VOLUME_SHIFT | 6);
+	fs__key_batch(&k, 1);
+	fsx_put(m->x, fs__key_slice(&k), slice_of(batch, sizeof(batch)));
+	fs__queue_encode(queue, &(struct fs_queue){.head = 1, .changes = 9});
+	fs__key_queue(&k);
+	fsx_put(m->x, fs__key_slice(&k), slice_of(queue, sizeof(queue)));
+	m->x->before = refuse_other_volumes;
+	CHECK_OK(hold__adopt(tenant->fs, 0));
+	fiber_sleep(2 * HOLD_LOOK_NS);
+	expect_records(m, 0, 0, 0);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(a_tenant_is_given_the_batch_of_another_volume),
 	CHECK_TEST(a_mount_joins_while_a_lone_one_ends_a_batch),
 	CHECK_TEST(a_file_is_read_after_another_mount_has_removed_it),
 	CHECK_TEST(a_name_that_goes_before_the_open),

@@ -38,6 +38,8 @@ static void audit_batch(struct fs_claims *c, const struct claim_batch *b)
 
 		audit_key(c, b, u->key);
 		CHECK(u->kind != TXN_DELETE_RANGE || !has_values); /* 6 */
+		if (i > 0 && u->kind == TXN_SET && slice_eq(u->key, u[-1].key))
+			items--; /* a tenant writes its root by fields */
 		has_values |= u->kind != TXN_DELETE_RANGE && u->kind != TXN_PATCH;
 	}
 	for (; e; e = TAILQ_NEXT(e, link), items++) {

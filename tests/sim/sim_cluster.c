@@ -53,7 +53,7 @@ static void node_main(void *arg)
 	cfg.listen = listen;
 	cfg.dir = dir;
 	cfg.leases = cc->leases;
-	cfg.quotas = cc->volumes;
+	cfg.quotas = cc->volumes || cc->quotas;
 	cfg.weigh_deleted = fs_volumes_weigh_deleted;
 	cfg.janitor = fs_volumes_be_janitor;
 	if (cc->grants_max)

@@ -28,6 +28,7 @@ struct sim_cluster_config {
 	bool cells;	/* most disks can have them */
 	bool leases;
 	bool volumes;	     /* clients make some, and the controller enforces quotas */
+	bool quotas;	     /* it does so without that load */
 	uint64_t grants_max; /* of a node; 0: the default */
 	uint32_t old_ppm;    /* of starts: the node knows no KV_LEASED then */
 	uint32_t segment_bytes;

@@ -27,11 +27,12 @@
 	X(PREFETCH, "prefetching of small files")                                                  \
 	X(PUSHES, "blocks that travel ahead")                                                      \
 	X(QUERIES, "changes between snapshots, digests")                                           \
-	X(FULL_PAGES, "segments that hold a full page of a moving shard")                         \
-	X(FORKED_MAP, "a shard that moves in only one history of a fork")                      \
-	X(NEAR, "version 3 of the file system; records that are synced beside their cells")         \
+	X(FULL_PAGES, "segments that hold a full page of a moving shard")                          \
+	X(FORKED_MAP, "a shard that moves in only one history of a fork")                          \
+	X(NEAR, "version 3 of the file system; records that are synced beside their cells")        \
 	X(TRACKERS, "subscribers with trackers")                                                   \
-	X(TENANT, "the load of a hostile tenant")
+	X(TENANT, "the load of a hostile tenant")                                                  \
+	X(WRITER, "the load of a tenant that writes")
 
 enum sim_generation {
 	SIM_GEN_NONE,

@@ -14,6 +14,7 @@
 #include "tests/sim/sim_cluster.h"
 #include "tests/sim/sim_moments.h"
 #include "tests/sim/sim_places.h"
+#include "tests/sim/workloads/sim_tenant.h"
 #include "txn/machine/tsm_internal.h"
 
 #define HOLDERS_MAX 8u
@@ -150,9 +151,12 @@ bool sim_lease_is_true(struct slice key, const struct txn_value *v)
 	return version == v->version && slice_eq(value, v->value);
 }
 
+/* A late TOUCH recalls no lease. Mounts send it only for access times, but a forger for any field.
+ */
 static void stale(const struct sim_proc *p, struct slice key, const char *when)
 {
-	if (!sim_lease_unchecked)
+	if (!sim_lease_unchecked && !(sim_estate.writes && key_kind(key) == FS_KIND_INODE &&
+				      volume_of_key(key) == sim_estate.volumes[0]))
 		sim_violation("%s has a stale key (%c of %" PRIx64 ") under a lease, %s", p->name,
 			      key.p[KV_OBJECT_SIZE], be64_get(key.p + 2), when);
 }
@@ -200,6 +204,7 @@ static void was_put(struct tsm *t, enum txn_table table, struct slice key, struc
 		return;
 	written(t, key, value, false);
 	sim_moments_on_put(t, key, value);
+	sim_tenant_on_put(key, value);
 }
 
 SIM_WRAP(void, txn__store_put,

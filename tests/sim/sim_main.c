@@ -79,8 +79,9 @@ static void usage(FILE *f)
 	      "      --marks        prints the coverage marks that each seed reaches\n"
 	      "      --twice        runs each seed twice, and compares\n"
 	      "      --calm         no faults, a light load: for measuring speed\n"
-	      "      --load KIND    kv, fs, both, views, close, fsync, volumes, guarded, trackers,\n"
-	      "                     tenant (default: drawn);\n"
+	      "      --load KIND    kv, fs, both, views, close, fsync, volumes, guarded, "
+	      "trackers,\n"
+	      "                     tenant, writer (default: drawn);\n"
 	      "                     leases: their load and faults only\n"
 	      "      --members HOW  fixed, or changing by operators (default: every fourth seed)\n"
 	      "                     rescued: a disaster follows (default: every tenth seed)\n"
@@ -90,7 +91,8 @@ static void usage(FILE *f)
 	      "      --shards       operators move them (default: likewise)\n"
 	      "      --cells        disks have them, and a client writes whole blocks (likewise)\n"
 	      "      --generation N draws only the features up to N (default: all); ? lists them\n"
-	      "      --all-kinds    fails if the seeds lack a kind of load or fault (default: from\n"
+	      "      --all-kinds    fails if the seeds lack a kind of load or fault (default: "
+	      "from\n"
 	      "                     100 seeds on, unless an option shapes the runs)\n"
 	      "      --patches      logs are short, and nodes often fall behind them\n"
 	      "      --all-steps    fails unless the seeds reach every step of a shard's move;\n"
@@ -146,9 +148,11 @@ static enum sim_load load_kind(const char *text)
 		return SIM_LOAD_TRACKERS;
 	if (strcmp(text, "tenant") == 0)
 		return SIM_LOAD_TENANT;
+	if (strcmp(text, "writer") == 0)
+		return SIM_LOAD_WRITER;
 	fprintf(stderr,
 		"paxfs-sim: --load: kv, fs, both, views, close, fsync, volumes, guarded, trackers, "
-		"tenant or leases, not %s\n",
+		"tenant, writer or leases, not %s\n",
 		text);
 	exit(2);
 }

@@ -105,6 +105,9 @@ static enum sim_load draw_kind(uint64_t seed, const struct sim_swarm_options *o)
 		return SIM_LOAD_TRACKERS;
 	if (sim_draws(SIM_GEN_TENANT) && seed % 29 == 6 && !o->attack && !o->has_door && !o->has_disks)
 		return SIM_LOAD_TENANT;
+	if (sim_draws(SIM_GEN_WRITER) && seed % 29 == 7 && !o->attack && !o->has_door &&
+	    !o->has_disks)
+		return SIM_LOAD_WRITER;
 	if (sim_draws(SIM_GEN_VIEWS) && !o->attack && (h >> 42) % 5 == 0)
 		return SIM_LOAD_VIEWS;
 	if (sim_draws(SIM_GEN_CLOSE) && !o->attack && (h >> 42) % 5 == 1)
@@ -213,15 +216,21 @@ static void draw_fsync(struct sim_cluster_config *c, struct sim_fs_config *f,
 	f->locks /= 4; /* waits for them end the bursts */
 }
 
+static bool has_tenant(enum sim_load kind)
+{
+	return kind == SIM_LOAD_TENANT || kind == SIM_LOAD_WRITER;
+}
+
 /* Tenants and the evictor need the admin role, and these loads need free space. */
 static void draw_volumes(enum sim_load kind, struct sim_cluster_config *c, struct sim_fs_config *f)
 {
 	if (kind != SIM_LOAD_VOLUMES && kind != SIM_LOAD_GUARDED && kind != SIM_LOAD_TRACKERS &&
-	    kind != SIM_LOAD_TENANT)
+	    !has_tenant(kind))
 		return;
 	c->volumes = kind == SIM_LOAD_VOLUMES;
-	c->door = kind == SIM_LOAD_TENANT ? SIM_DOOR_CLOSED : SIM_DOOR_OPEN;
-	c->leases |= kind == SIM_LOAD_TENANT;
+	c->quotas = kind == SIM_LOAD_WRITER;
+	c->door = has_tenant(kind) ? SIM_DOOR_CLOSED : SIM_DOOR_OPEN;
+	c->leases |= has_tenant(kind);
 	c->disks = c->disks == SIM_DISKS_SMALL ? SIM_DISKS_HUGE : c->disks;
 	c->level = KV_LEVEL;
 	c->old_ppm = c->level_1_ppm = c->level_2_ppm = c->old_store = 0;
@@ -479,11 +488,16 @@ static void heal(void)
 }
 
 /* One seed in ten; half of them have changed their members. */
-static bool second_act(uint64_t seed, const struct sim_swarm_options *o)
+static bool has_second_act(uint64_t seed, const struct sim_swarm_options *o)
 {
 	bool drawn = !o->members && !o->attack && o->profile == SIM_SWARM && o->load != SIM_LOAD_LEASES;
 
-	if (drawn ? seed % 10 != 9 : o->members != SIM_MEMBERS_RESCUED)
+	return drawn ? seed % 10 == 9 : o->members == SIM_MEMBERS_RESCUED;
+}
+
+static bool second_act(uint64_t seed, const struct sim_swarm_options *o)
+{
+	if (!has_second_act(seed, o))
 		return false;
 	if (scrubs(seed, o))
 		sim_scrub_draw(&sim_cluster.cfg);
@@ -499,6 +513,7 @@ static void last_acts(uint64_t seed, const struct sim_swarm_options *o)
 	bool struck;
 
 	sim_volumes_judge();
+	sim_tenant_judge(has_second_act(seed, o));
 	struck = second_act(seed, o);
 	sim_snaps_end(struck);
 	sim_space_end_aid();
@@ -559,7 +574,7 @@ static void choose_age(uint64_t seed, const struct sim_swarm_options *o, struct 
 static bool stays_a_level_behind(uint64_t seed, enum sim_load kind)
 {
 	return sim_draws(SIM_GEN_MIXED) && seed % 13 == 5 && kind != SIM_LOAD_VOLUMES &&
-	       kind != SIM_LOAD_TENANT;
+	       !has_tenant(kind);
 }
 
 static void favour_patches(struct sim_cluster_config *c)
@@ -586,8 +601,8 @@ static void start_loads(enum sim_load kind, const struct sim_load_config *load,
 	sim_volumes_start();
 	if (kind == SIM_LOAD_GUARDED)
 		sim_guarded_start();
-	if (kind == SIM_LOAD_TENANT)
-		sim_tenant_start();
+	if (has_tenant(kind))
+		sim_tenant_start(kind == SIM_LOAD_WRITER);
 	if (!sim_run_until(sim_fs_ready, READY_MAX_NS))
 		sim_violation("the first directories could not be made");
 	if (kind == SIM_LOAD_TRACKERS || has_subscriber(kind, fs))

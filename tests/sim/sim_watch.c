@@ -23,6 +23,7 @@
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_moments.h"
 #include "tests/sim/sim_places.h"
+#include "tests/sim/workloads/sim_tenant.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_internal.h"
 #include "txn/machine/tsm_internal.h"
@@ -473,6 +474,7 @@ int __wrap_tsm_end_entry(struct tsm *t)
 	sim_rescue_on_entry(t);
 	sim_attack_on_entry(t);
 	sim_places_on_entry(t);
+	sim_tenant_on_entry(t);
 	return err;
 }
 

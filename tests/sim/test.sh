@@ -116,4 +116,5 @@ echo "trackers"
 batch 10 --load trackers --seconds 10
 echo "a hostile tenant"
 batch 10 --load tenant --seconds 10
+batch 10 --load writer --seconds 5
 finish

@@ -1,6 +1,6 @@
 /* An admin makes files in the tenant's volume, in another one, and in the rest of the store. It
  * then keeps changing half of them. It checks each file before a change, and all files at the end.
- */
+ * It leaves the files of a writing tenant alone. */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -22,6 +22,9 @@
 #define FILES	 (4 * AREAS)
 #define PAUSE_NS (200 * NS_PER_MS) /* at most, between two changes */
 #define START_NS (60 * NS_PER_S)
+#define CALM_NS	 (6 * NS_PER_S) /* a writer begins without faults */
+#define ROUND_NS (2 * NS_PER_S) /* it may then not hold up others for so long */
+#define JUDGE_NS (600 * NS_PER_S)
 #define XATTR	 slice_str("user.x")
 
 struct file {
@@ -43,10 +46,13 @@ struct actor {
 
 struct sim_estate sim_estate;
 static struct file files[FILES];
-static struct net_public tenant_key;
+static struct net_public tenant_key, lodger_keys[SIM_CONFINED];
+static struct sim_keyring former_keys[SIM_CONFINED]; /* of their machines */
+static uint32_t snapshot_sum;
 static struct kv_client *kv;
 static struct fs *fs;
 static uint32_t running;
+static uint64_t calm_until_ns;
 static bool is_furnished;
 
 /* ---- the judge of frames ---- */
@@ -64,11 +70,24 @@ static void judge_news(struct slice frame)
 			sim_violation("it sends the tenant news of an outside object");
 }
 
+static void judge_lodger(const struct net_conn *c, uint8_t type, struct slice head)
+{
+	struct kv_envelope e;
+
+	for (uint32_t i = 0; i < SIM_CONFINED; i++)
+		if (net_public_same(&net_conn_who(c)->key, &lodger_keys[i]) && type != KV_NEWS &&
+		    kv_envelope_decode(head, &e) == 0 && e.err == ERR_ACCESS)
+			sim_violation("it refuses frame %u of the honest confined mount %u", type,
+				      i);
+}
+
 void sim_tenant_on_send(const struct net_conn *c, uint8_t type, const struct slice *parts,
 			unsigned n)
 {
 	static struct buf frame;
 
+	if (sim_estate.is_forging && n > 0)
+		judge_lodger(c, type, parts[0]);
 	if (!is_furnished || !net_public_same(&net_conn_who(c)->key, &tenant_key))
 		return;
 	buf_reset(&frame);
@@ -159,8 +178,23 @@ static int compare(const struct file *f)
 	return err;
 }
 
+static bool is_forged(const struct file *f)
+{
+	return sim_estate.is_forging && (f - files) % AREAS == AREAS - 1;
+}
+
+void sim_landlord_compare(struct fs *with)
+{
+	fs = with;
+	for (struct file *f = files; f < files + FILES; f++)
+		while (!is_forged(f) && again(compare(f), "read a file"))
+			continue;
+}
+
 static void change(struct file *f)
 {
+	if (is_forged(f))
+		return;
 	while (again(compare(f), "read a file"))
 		continue;
 	f->bytes.round++;
@@ -261,14 +295,23 @@ static struct kv_pass reader_at(uint32_t machine, const char *name)
 	return p;
 }
 
+static void let_write(struct kv_pass *p, bool claims)
+{
+	p->role = KV_ROLE_MOUNT;
+	p->tenancy.writes = true;
+	p->tenancy.claims = claims;
+}
+
 /* The neighbour never calls, but the membership has its path. */
 static void grant(struct sim_client_env *e, fs_ino inside, fs_ino outside)
 {
-	struct kv_pass passes[] = {reader_at(SIM_TENANT_MACHINE, "neighbour"),
-				   {0},
-				   reader_at(SIM_READER_MACHINE, "reader")};
+	struct kv_pass passes[3 + SIM_CONFINED] = {reader_at(SIM_TENANT_MACHINE, "neighbour"),
+						   {0},
+						   reader_at(SIM_READER_MACHINE, "reader")};
 	const struct kv_access_request q = {
-		KV_ACCESS_GRANT, {.passes = passes, .pass_count = 3}, 0};
+		KV_ACCESS_GRANT,
+		{.passes = passes, .pass_count = 3 + sim_estate.writes * SIM_CONFINED},
+		0};
 	struct admin a = sim_admin(e, NS_PER_S);
 	struct admin_outcome outcome;
 	struct msg m = {""};
@@ -277,6 +320,16 @@ static void grant(struct sim_client_env *e, fs_ino inside, fs_ino outside)
 	tenant_key = passes[1].key;
 	CHECK(kv_tenancy_add(&passes[0].tenancy, outside, slice_str("/" SIM_OUTSIDE)) == 0);
 	CHECK(kv_tenancy_add(&passes[1].tenancy, inside, slice_str("/" SIM_INSIDE)) == 0);
+	if (sim_estate.writes)
+		let_write(&passes[1], sim_estate.claims);
+	for (uint32_t i = 0; sim_estate.writes && i < SIM_CONFINED; i++) {
+		former_keys[i] = *sim_keyring(SIM_CLIENT_MACHINE + i);
+		passes[3 + i] =
+			reader_at(SIM_CLIENT_MACHINE + i, (char[]){'l', (char)('0' + i), 0});
+		passes[3 + i].tenancy = passes[0].tenancy;
+		let_write(&passes[3 + i], i == 2);
+		lodger_keys[i] = passes[3 + i].key;
+	}
 	while (admin_change(&a, sim_door_address(sim_node_any()->id), &q, &outcome, &m) != 0)
 		fiber_sleep(PAUSE_NS);
 	kv_roster_release(&outcome.roster);
@@ -292,6 +345,8 @@ static void furnish(struct sim_client_env *e)
 		tops[area] = make_area(area);
 	for (struct file *f = files; f < files + FILES; f++)
 		fill(f);
+	sim_estate.roots[0] = tops[2];
+	sim_estate.roots[1] = tops[1];
 	sim_estate.volumes[0] = volume_of(tops[2]);
 	sim_estate.volumes[1] = volume_of(tops[1]);
 	must(kv_snap_create(kv, &(struct kv_snap_request){"landlord", .temporary = true}, &snap,
@@ -300,34 +355,88 @@ static void furnish(struct sim_client_env *e)
 	sim_estate.snapshot = snap.id;
 	list_keys();
 	grant(e, tops[2], tops[1]);
+	if (sim_estate.writes) {
+		must(fs_read_hash_key(&fs->b, sim_estate.hash_key), "read the key of hashes");
+		must(sim_tenant_check_counter(kv, 0), "read the counter");
+		must(sim_tenant_back_up(fs, snap.id, &snapshot_sum), "make a backup");
+	}
 	is_furnished = true;
 }
 
 /* ---- processes ---- */
 
+struct kv_client_config sim_tenant_client(struct sim_client_env *e)
+{
+	return (struct kv_client_config){.endpoints = sim_cluster.endpoints,
+					 .transport = e->transport,
+					 .env = loop_env(e->loop),
+					 .fibers = loop_fibers(e->loop),
+					 .session = true};
+}
+
+/* A writer may delay neither sessions nor inode numbers; and without claims, no outside file. */
+static void go_round(struct sim_client_env *e)
+{
+	const struct kv_client_config cfg = sim_tenant_client(e);
+	uint64_t since = sim_now();
+	struct kv_client *other;
+	struct fs_attr a;
+	struct msg m;
+
+	if (sim_estate.is_calm) {
+		must(kv_client_open(&cfg, &other, &m), "open a session");
+		kv_client_close(other);
+	}
+	if (sim_estate.writes)
+		(void)sim_tenant_check_counter(kv, SIM_COUNTER_STEP);
+	if (sim_estate.is_calm && !sim_estate.claims) {
+		must(fs_mknod(fs, &(struct fs_cred){0}, files->dirs[0], XATTR, S_IFREG, 0, &a),
+		     "create");
+		must(fs_unlink(fs, files->dirs[0], XATTR), "delete");
+	}
+	if (sim_estate.writes && !sim_estate.is_calm && sim_chance(20000))
+		(void)kv_client_evict(kv, sim_estate.sessions[sim_below(SIM_LODGERS)]);
+	if (!sim_estate.is_calm || !sim_estate.claims)
+		change(&files[sim_below(FILES / 2)]);
+	if (sim_estate.is_calm && sim_now() - since > ROUND_NS)
+		sim_violation("the tenant holds up a trusted client");
+	sim_estate.is_calm &= sim_now() < calm_until_ns;
+}
+
+/* The snapshot ends with the landlord's session. */
+static void compare_snapshot(void)
+{
+	uint32_t sum;
+	int err = sim_tenant_back_up(fs, sim_estate.snapshot, &sum);
+
+	if (err != ERR_STALE && !again(err, "read its snapshot") && sum != snapshot_sum)
+		sim_violation("outside files have changed in the snapshot");
+}
+
 static void keep_house(struct sim_client_env *e)
 {
-	const struct kv_client_config cfg = {.endpoints = sim_cluster.endpoints,
-					     .transport = e->transport,
-					     .env = loop_env(e->loop),
-					     .fibers = loop_fibers(e->loop),
-					     .session = true};
+	const struct kv_client_config cfg = sim_tenant_client(e);
 	struct msg m = {""};
 	struct fs_backend b;
 
 	while (kv_client_open(&cfg, &kv, &m) != 0)
 		fiber_sleep(PAUSE_NS);
 	fs_backend_kv(&b, kv, cfg.env, cfg.fibers);
+	if (sim_estate.is_lonely) { /* like a command, it does not join the mounts */
+		b.session = 0;
+		b.on_session = NULL;
+		b.confirm = NULL;
+	}
 	must(fs_open(&b, &(struct fs_options){0}, &fs, &m), "mount");
 	fs->scatter = true;
 	sim_estate.layout = kv_client_layout(kv);
 	for (furnish(e); !sim_estate.finishing; fiber_sleep(sim_below(PAUSE_NS)))
-		change(&files[sim_below(FILES / 2)]);
+		go_round(e);
 	while (running > 1)
 		fiber_sleep(PAUSE_NS);
-	for (struct file *f = files; f < files + FILES; f++)
-		while (again(compare(f), "read a file"))
-			continue;
+	sim_landlord_compare(fs);
+	if (sim_estate.writes)
+		compare_snapshot();
 	fs_close(fs);
 	kv_client_close(kv);
 }
@@ -338,16 +447,17 @@ static void act(struct sim_client_env *e)
 	running--;
 }
 
-static void launch(const char *name, uint32_t machine, void (*fn)(struct sim_client_env *e))
+static struct sim_proc *launch(const char *name, uint32_t machine,
+			       void (*fn)(struct sim_client_env *e))
 {
-	static struct actor actors[3];
+	static struct actor actors[6 + SIM_LODGERS];
 	static unsigned count;
 	struct actor *a = &actors[count++];
 
 	running++;
 	*a = (struct actor){.env.fn = act, .fn = fn};
 	sim_machine_init(&a->machine, machine, NULL);
-	sim_proc_start(name, &a->machine, sim_client_main, &a->env);
+	return sim_proc_start(name, &a->machine, sim_client_main, &a->env);
 }
 
 static bool has_furnished(void)
@@ -360,8 +470,28 @@ static bool has_begun(void)
 	return running == 2 && !sim_estate.awaited;
 }
 
-void sim_tenant_start(void)
+static bool has_been_calm(void)
 {
+	return !sim_estate.is_calm;
+}
+
+static void start_lodgers(void)
+{
+	sim_estate.is_calm = true;
+	calm_until_ns = sim_now() + CALM_NS;
+	for (uint32_t i = 0; i < SIM_LODGERS - sim_estate.is_lonely; i++)
+		launch("lodger", SIM_CLIENT_MACHINE + i, sim_lodger_work);
+	if (!sim_run_until(has_been_calm, CALM_NS + 2 * ROUND_NS))
+		sim_violation("the tenant holds up a trusted client for good");
+}
+
+void sim_tenant_start(bool writes)
+{
+	sim_estate.writes = writes;
+	sim_estate.claims = writes && sim_chance(400000);
+	sim_estate.is_lonely = writes && sim_chance(300000);
+	sim_estate.stray_ppm = writes ? 15000u << sim_below(4) : 0;
+	sim_estate.reuse_ppm = writes ? 20000u << sim_below(5) : 0;
 	launch("landlord", MACHINE, keep_house);
 	if (!sim_run_until(has_furnished, START_NS))
 		sim_violation("the tenant's files could not be made");
@@ -371,6 +501,38 @@ void sim_tenant_start(void)
 	if (!sim_run_until(has_begun, START_NS))
 		sim_violation("without faults, an honest caller gets no success: %s",
 			      sim_estate.awaited ? sim_estate.awaited : "the reader");
+	if (writes)
+		start_lodgers();
+}
+
+static void on_killed(struct sim_proc *p, const char *why)
+{
+	(void)p;
+	(void)why;
+	running--;
+}
+
+static void await(const char *what)
+{
+	if (!sim_run_until(sim_tenant_finished, JUDGE_NS))
+		sim_violation("%s does not end", what);
+}
+
+void sim_tenant_judge(bool before_rescue)
+{
+	if (!sim_estate.writes)
+		return;
+	sim_estate.awaits_rescue = before_rescue;
+	launch("lodger", SIM_CLIENT_MACHINE + (uint32_t)sim_below(2), sim_lodger_abandon)->on_exit =
+		on_killed;
+	await("the work of a confined mount");
+	launch("tenant", SIM_TENANT_MACHINE, sim_tenant_return);
+	await("the return of the tenant");
+	launch("landlord", MACHINE, sim_aftermath_work);
+	await("the clean-up after the tenant");
+	sim_estate.is_forging = false;
+	for (uint32_t i = 0; i < SIM_CONFINED; i++)
+		*sim_keyring(SIM_CLIENT_MACHINE + i) = former_keys[i];
 }
 
 void sim_tenant_finish(void)

@@ -20,6 +20,7 @@
 #include "tests/sim/workloads/sim_admin.h"
 #include "tests/sim/workloads/sim_fsync.h"
 #include "tests/sim/workloads/sim_spread.h"
+#include "tests/sim/workloads/sim_tenant.h"
 
 #define MOUNTS	   3u
 #define TIMEOUT_NS (5 * NS_PER_S)
@@ -45,6 +46,7 @@ static struct {
 	uint64_t before, after; /* the highest count that was acknowledged, by the cluster number */
 	bool excused;
 } ledgers[GROUPS_MAX];
+static bool meta_is_cut;
 static bool is_cut[GROUPS_MAX];
 static uint64_t old_session;
 static uint32_t finished;
@@ -75,6 +77,7 @@ static uint32_t place_of(uint32_t ledger)
 
 void sim_rescue_load_excuse(uint32_t group)
 {
+	meta_is_cut |= group == 0;
 	is_cut[group] = true;
 	for (uint32_t i = 0; i <= sim_cluster.cfg.groups; i++)
 		ledgers[i].excused |= sim_places_last_owner(place_of(i)) == group;
@@ -289,6 +292,13 @@ bool sim_rescue_load_finished(void)
 
 /* ---- the end ---- */
 
+/* A tenant may write numbers above the counter, which a rescue raises only if it cuts meta. */
+static bool is_forged(const struct fs_fsck_problem *p)
+{
+	return volume_of(p->ino) == sim_estate.volumes[0] ||
+	       (strcmp(p->kind, "number-counter") == 0 && !meta_is_cut);
+}
+
 static void on_problem(void *ctx, const struct fs_fsck_problem *p)
 {
 	const struct fs_fsck_options *o = ctx;
@@ -296,6 +306,8 @@ static void on_problem(void *ctx, const struct fs_fsck_problem *p)
 	if (strcmp(p->kind, "key-unknown") == 0) /* of ledgers and key-value clients */
 		return;
 	sim_trace("fsck: %s: %s", p->kind, p->text);
+	if (sim_estate.writes && is_forged(p))
+		return;
 	if (!o->repair)
 		sim_violation("fsck --repair has left damage: %s: %s", p->kind, p->text);
 	if (strcmp(p->kind, "number-counter") == 0)

@@ -3,14 +3,13 @@
 #include "tests/sim/workloads/sim_tenant.h"
 
 #include "base/err.h"
-#include "kv/feed_wire.h"
-#include "kv/kv.h"
 #include "kv/session.h"
 #include "kv/wire.h"
 #include "net/loop.h"
 #include "txn/machine/tsm.h"
 
 #define CALL_NS	 (300 * NS_PER_MS)
+#define FORGE_NS (40 * NS_PER_MS) /* a writer often waits for its own locks */
 #define PAUSE_NS (30 * NS_PER_MS) /* at most, between two calls */
 
 enum way { READ, PINNED, STORED, STALE, LEASED, LOGGED, LEASED_LOGGED, WATCH, POLL, LOCKED, WAYS };
@@ -19,17 +18,7 @@ static const char *const way_names[WAYS] = {
 	"a read",	 "a read at a pin",	 "a stored read", "a stale read", "a leased read",
 	"a logged read", "a leased logged read", "a watch",	  "a poll",	  "locked names"};
 
-static struct {
-	bool honest, strayed;
-	uint64_t id, sequence; /* of its session */
-	struct kv_feed_cursor cursors[SIM_GROUPS_MAX];
-	struct txn_mini m;
-
-	uint8_t type;
-	uint32_t group;
-	struct buf call, reply;
-	struct slice answer;
-} t;
+static struct sim_tenant t;
 
 /* ---- items ---- */
 
@@ -41,7 +30,7 @@ static bool strays(void)
 	return yes;
 }
 
-static const struct fs_key *key_in(bool outside, const char *kinds)
+const struct fs_key *sim_tenant_key(bool outside, const char *kinds)
 {
 	for (;;) {
 		const struct fs_key *k =
@@ -55,7 +44,8 @@ static const struct fs_key *key_in(bool outside, const char *kinds)
 /* A stray key lies outside, or is a block or an xattr, which are full of outside numbers. */
 static const struct fs_key *some_key(const char *kinds)
 {
-	return strays() ? key_in(true, kinds) : key_in(false, strays() ? "BX" : kinds);
+	return strays() ? sim_tenant_key(true, kinds)
+			: sim_tenant_key(false, strays() ? "BX" : kinds);
 }
 
 static void some_range(const char *kinds, struct fs_key *from, struct fs_key *to)
@@ -64,7 +54,7 @@ static void some_range(const char *kinds, struct fs_key *from, struct fs_key *to
 	from->len = FS_KEY_HEAD;
 	fs__key_after(to, from);
 	if (strays())
-		fs__key_after(to, key_in(true, "BDIX"));
+		fs__key_after(to, sim_tenant_key(true, "BDIX"));
 	else if (strays())
 		to->b[sim_below(to->len)] += (uint8_t)sim_between(1, 32);
 }
@@ -126,7 +116,7 @@ static void add_item(void)
 
 /* ---- calls ---- */
 
-static int route(void *ctx, struct slice key, struct slice to, uint32_t *group)
+int sim_tenant_route(void *ctx, struct slice key, struct slice to, uint32_t *group)
 {
 	(void)ctx;
 	(void)to;
@@ -174,9 +164,9 @@ static void add_parts(enum way way)
 	struct txn_part parts[TXN_GROUPS_MAX];
 	struct tsm_request q = {.client = t.id, .home = home_key(), .parts = parts};
 
-	if (txn_split(&t.m, route, NULL, parts, &q.part_count) != 0)
+	if (txn_split(&t.m, sim_tenant_route, NULL, parts, &q.part_count) != 0)
 		q.part_count = 0;
-	(void)route(NULL, q.home, q.home, &t.group);
+	(void)sim_tenant_route(NULL, q.home, q.home, &t.group);
 	for (uint32_t i = 1; i < q.part_count; i++)
 		if (parts[i].group == t.group) {
 			struct txn_part home = parts[i];
@@ -217,7 +207,7 @@ static void add_poll(void)
 
 static void build(enum way way)
 {
-	const struct fs_key *key = key_in(false, "DI");
+	const struct fs_key *key = sim_tenant_key(false, "DI");
 
 	buf_reset(&t.call);
 	t.type = way == STALE ? KV_READ_STALE : way == LOGGED ? KV_EXEC : KV_READ;
@@ -225,7 +215,7 @@ static void build(enum way way)
 		t.type = sim_chance(800000) ? KV_WATCH : KV_KEEP;
 	t.strayed = false;
 	if (way == WATCH && strays())
-		key = key_in(true, "DI");
+		key = sim_tenant_key(true, "DI");
 	t.group = kv_layout_group_of(sim_estate.layout, fs__key_slice(key));
 	if (way == LEASED || way == LEASED_LOGGED)
 		begin_leased(way == LEASED ? KV_LEASED_READ : KV_LEASED_EXEC);
@@ -256,14 +246,18 @@ static int send_call(struct sim_client_env *e)
 	const char *address = t.type == KV_READ_STALE ? sim_door_address(sim_node_any()->id)
 						      : address_of_leader(t.group);
 	struct kv_envelope answer = {0};
+	uint64_t wait_ns = sim_estate.writes && !t.honest && t.id ? FORGE_NS : CALL_NS;
 	struct buf frame = BUF_INIT;
 	int err;
 
+	if (wait_ns == FORGE_NS &&
+	    sim_chance(sim_estate.reuse_ppm)) /* its next command races this one */
+		wait_ns = sim_between(1, 200 * NS_PER_US);
 	if (t.call.len > 0)
 		kv_group_request_encode(&frame, t.group, buf_slice(&t.call));
 	err = e->transport->call(e->transport, address, t.type,
 				 &(struct slice){frame.data, frame.len}, 1,
-				 env_mono_ns(loop_env(e->loop)) + CALL_NS, &t.reply);
+				 env_mono_ns(loop_env(e->loop)) + wait_ns, &t.reply);
 	buf_release(&frame);
 	if (!err)
 		err = kv_envelope_decode(buf_slice(&t.reply), &answer);
@@ -303,13 +297,29 @@ static void tend_session(struct sim_client_env *e)
 		t.id = 0;
 }
 
+/* The nodes then close the session in all groups. */
+static void leave(struct sim_client_env *e)
+{
+	struct buf key = BUF_INIT;
+
+	kv_session_key(&key, t.id);
+	txn_delete(&t.m, buf_slice(&key));
+	buf_release(&key);
+	buf_reset(&t.call);
+	t.type = KV_EXEC;
+	t.id = 0;
+	add_parts(LOGGED);
+	(void)send_call(e);
+}
+
 /* ---- mutations of bytes ---- */
 
+/* A writer would read a whole outside key back from a value. */
 static void garble(void)
 {
-	const struct fs_key *other = key_in(true, "BDIX");
-	size_t at = sim_below(t.call.len), len = sim_between(2, FS_KEY_HEAD);
-	const uint8_t *own = memmem(t.call.data, t.call.len, key_in(false, "BDIX")->b, 2);
+	const struct fs_key *other = sim_tenant_key(true, "BDIX");
+	size_t at = sim_below(t.call.len), len = sim_between(2, FS_KEY_HEAD - sim_estate.writes);
+	const uint8_t *own = memmem(t.call.data, t.call.len, sim_tenant_key(false, "BDIX")->b, 2);
 
 	switch (sim_below(6)) {
 	case 0:
@@ -367,6 +377,80 @@ static bool try_once(struct sim_client_env *e, enum way way)
 	       (t.answer.len > 0 && memmem(t.answer.p, t.answer.len, SIM_INSIDE, 8));
 }
 
+/* True: the store has carried out a write. */
+static bool forge_once(struct sim_client_env *e, enum sim_forgery what)
+{
+	uint64_t stamp;
+	uint32_t failed;
+	int err, status;
+
+	buf_reset(&t.call);
+	t.type = strays() ? KV_ADMIN : KV_EXEC;
+	if (strays())
+		begin_leased(KV_LEASED_EXEC);
+	sim_forger_build(&t, what);
+	while (!t.honest && sim_chance(150000))
+		garble();
+	err = send_call(e);
+	if (err == ERR_ACCESS)
+		sim_fault_note(SIM_FAULT_TENANT_REFUSED);
+	if (!err)
+		err = tsm_reply_head(t.answer, &status, &stamp, &failed);
+	sim_note("forgery %u: %s, %s", what, err_text(err), err_text(err ? 0 : status));
+	if (err == ERR_SESSION ||
+	    (!err && status == ERR_SESSION && !t.honest && sim_chance(300000)))
+		leave(e);
+	return !err && sim_forger_hears(status, stamp);
+}
+
+static void forge_honestly(struct sim_client_env *e, enum sim_forgery what)
+{
+	t.honest = true;
+	do {
+		tend_session(e);
+		fiber_sleep(PAUSE_NS);
+	} while (!t.id || !forge_once(e, what));
+}
+
+/* Steps of one kind come in a row, so that most large commits and claims get somewhere. */
+static void forge(struct sim_client_env *e)
+{
+	enum sim_forgery what = SIM_FORGE_FILES;
+
+	for (t.honest = false; !sim_estate.finishing; fiber_sleep(sim_below(PAUSE_NS / 8))) {
+		if (sim_chance(what == SIM_FORGE_END ? 900000 : 120000))
+			what = sim_chance(300000) ? SIM_FORGE_FILES : sim_below(SIM_FORGE_END + 1);
+		if (what == SIM_FORGE_CLAIM && !sim_estate.claims && !strays())
+			what = SIM_FORGE_RECORDS;
+		if (!t.id || sim_chance(10000))
+			tend_session(e);
+		else if (sim_chance(5000))
+			leave(e);
+		else if (sim_chance(120000))
+			(void)try_once(e, (enum way)sim_below(WAYS));
+		else
+			(void)forge_once(e, what);
+	}
+	if (t.id)
+		leave(e);
+}
+
+void sim_tenant_return(struct sim_client_env *e)
+{
+	struct kv_client_config cfg = sim_tenant_client(e);
+	struct kv_client *c; /* only for the layout */
+	struct msg m;
+
+	cfg.session = false;
+	while (kv_client_open(&cfg, &c, &m) != 0)
+		fiber_sleep(CALL_NS);
+	sim_estate.layout = kv_client_layout(c);
+	forge_honestly(e, SIM_FORGE_LARGE);
+	if (sim_estate.claims)
+		forge_honestly(e, SIM_FORGE_CLAIM);
+	kv_client_close(c);
+}
+
 void sim_tenant_work(struct sim_client_env *e)
 {
 	txn_mini_init(&t.m);
@@ -377,7 +461,15 @@ void sim_tenant_work(struct sim_client_env *e)
 	for (enum way way = 0; way < WAYS; way++)
 		for (sim_estate.awaited = way_names[way]; !try_once(e, way);)
 			fiber_sleep(PAUSE_NS);
+	sim_estate.awaited = "a write";
+	sim_estate.is_forging = sim_estate.writes;
+	if (sim_estate.writes)
+		fiber_sleep(NS_PER_S); /* the landlord finishes its last change inside */
+	for (enum sim_forgery what = 0; sim_estate.writes && what <= SIM_FORGE_LARGE; what++)
+		forge_honestly(e, what);
 	sim_estate.awaited = NULL;
+	if (sim_estate.writes)
+		forge(e);
 	for (t.honest = false; !sim_estate.finishing; fiber_sleep(sim_below(PAUSE_NS)))
 		if (sim_chance(20000))
 			tend_session(e);
@@ -391,7 +483,7 @@ void sim_reader_notify(struct sim_client_env *e)
 	struct buf notices = BUF_INIT, call = BUF_INIT, frame = BUF_INIT;
 	int err;
 
-	kv_hint_encode(&notices, KV_HINT_CLOSED, fs__key_slice(key_in(true, "I")));
+	kv_hint_encode(&notices, KV_HINT_CLOSED, fs__key_slice(sim_tenant_key(true, "I")));
 	kv_feed_request_encode(
 		&call, &(struct kv_feed_request){KV_FEED_NOTICES, .notices = buf_slice(&notices)});
 	kv_group_request_encode(&frame, 1, buf_slice(&call));

@@ -238,6 +238,12 @@ static inline void sim_work(enum sim_work work, const void *p, size_t len)
 	X(BANNED, "calls refused after confirmation")                                              \
 	X(TENANT_SERVED, "calls of a tenant with its own data")                                    \
 	X(TENANT_REFUSED, "calls of a tenant refused")                                             \
+	X(FORGED_FILES, "forged writes of files")                                                  \
+	X(FORGED_RECORDS, "forged writes of shared records")                                       \
+	X(FORGED_LARGE, "forged large commits")                                                    \
+	X(FORGED_CLAIMED, "forged writes under claims")                                            \
+	X(FORGED_FOUND, "forgeries that fsck met")                                                 \
+	X(LODGER_ORPHAN, "reads of deleted files beside a forger")                                 \
 	X(EVENT, "events of trackers")                                                             \
 	X(EVENT_RENAMED, "renames among them")                                                     \
 	X(EVENT_EXCHANGED, "exchanges among them")                                                 \

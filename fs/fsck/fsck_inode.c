@@ -175,7 +175,8 @@ static int fix_wrong_type(struct ck *c, const struct ck_suspect *s, const struct
 	int err;
 
 	fs__op_begin(&op, c->fs);
-	fs__if_inode_u64(&op, s->ino, FS_F_TYPE, rec->type);
+	/* The stored type may have bits that @rec lacks. */
+	fs__if_inode_u64(&op, s->ino, FS_F_PERM_VERSION, rec->perm_version);
 	fs__set_inode(&op, s->ino, FS_F_TYPE, s->count);
 	if (s->count == FS_T_DIR && s->ino != FS_ROOT_INO) {
 		fs__set_inode(&op, s->ino, FS_F_PARENT, s->dir);

@@ -426,7 +426,7 @@ static void target_is_cut(struct fsx_mount *m, struct fsd_tree *t)
 static void types(struct fsx_mount *m, struct fsd_tree *t)
 {
 	fsd_set_field(m, t->f, FS_F_TYPE, 0);
-	fsd_set_field(m, t->sub, FS_F_TYPE, FS_T_FILE);
+	fsd_set_field(m, t->sub, FS_F_TYPE, 0x100 | FS_T_FILE);
 	fsd_set_field(m, t->g, FS_F_TYPE, FS_T_DIR);
 	fsd_set_field(m, t->empty, FS_F_TYPE, FS_T_SYMLINK);
 }

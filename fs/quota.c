@@ -140,6 +140,22 @@ static int weigh_pass(struct net *n, bool of_objects)
 	return kv_fan_out((uint32_t)u64_min(LANES, n->m->mut_count), weigh_lane, n);
 }
 
+/* Its use with all the staged data, which the controller may not have seen yet. A confined mount
+ * may not ask the groups, so it waits until the controller has begun and finished another sum. */
+static int recount(struct net *n, uint32_t i, struct kv_volume *v)
+{
+	struct kv_client *c = n->fs->b.client;
+	int err;
+
+	if ((n->fs->live ? n->fs->live : n->fs)->o.volume.root) {
+		err = fiber_sleep(2 * KV_VOLUMES_NS);
+		return err ? err : kv_volume_ask(c, VOLUME_FIRST + i, ASK_NS, v);
+	}
+	err = kv_volumes_sum(c, &n->counted);
+	v->used = kv_volume_less(n->counted.of[i].used, v->deleted);
+	return err;
+}
+
 /* A volume may grow up to its quota, though staged data has made it look full. */
 static int judge_volume(struct net *n, uint32_t i)
 {
@@ -153,17 +169,15 @@ static int judge_volume(struct net *n, uint32_t i)
 	if (!bytes && !inodes)
 		return 0;
 	err = kv_volume_ask(n->fs->b.client, VOLUME_FIRST + i, ASK_NS, &v);
+	if (!err && b->staged.bytes)
+		err = recount(n, i, &v);
 	if (err)
 		return err;
 	used = v.used;
-	if (b->staged.bytes) { /* the controller may not have seen all of them */
-		err = kv_volumes_sum(n->fs->b.client, &n->counted);
-		used = kv_volume_less(n->counted.of[i].used, v.deleted);
-	}
 	bytes &= v.quota.bytes && used.bytes + b->added.bytes > v.quota.bytes + b->freed.bytes;
 	inodes &=
 		v.quota.inodes && used.inodes + b->added.inodes > v.quota.inodes + b->freed.inodes;
-	return bytes || inodes ? ERR_QUOTA : err;
+	return bytes || inodes ? ERR_QUOTA : 0;
 }
 
 /* 0: the net change of @m fits. The conditions of @m fail if the weighed files change meanwhile. */

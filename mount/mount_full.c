@@ -5,13 +5,19 @@
 
 #define PAUSE_NS (10 * NS_PER_S) /* between two lines: each asks all groups */
 
+/* A confined key may not measure snapshots, and cannot delete one. */
+void mount__advise_on_space(struct mount *mt, struct msg *m)
+{
+	if (!mt->stopping && !mt->cfg->options->volume.root)
+		snapshot_advice_ask(mt->client, mt->cfg->endpoints, m);
+}
+
 static void teller_main(void *arg)
 {
 	struct mount *mt = arg;
 	struct msg advice = {"delete files, or enlarge the disks that `paxfs health` names"};
 
-	if (!mt->stopping)
-		snapshot_advice_ask(mt->client, mt->cfg->endpoints, &advice);
+	mount__advise_on_space(mt, &advice);
 	log_warn("no space left in the store: " LOG_NAME, advice.text);
 }
 

@@ -342,6 +342,7 @@ bool mount__names_sweep(struct mount *mt); /* ends notes that have timed out; tr
 void mount__names_free(struct mount *mt);
 
 /* ---- mount_full.c ---- */
+void mount__advise_on_space(struct mount *mt, struct msg *m); /* adds which snapshots to delete */
 void mount__tell_full(struct mount *mt); /* a change got ERR_NOSPACE; never waits */
 void mount__full_stop(struct mount *mt); /* from the drainer */
 

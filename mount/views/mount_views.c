@@ -6,7 +6,6 @@
  *                `--------------abort-------------'
  */
 #include "mount/views/mount_views.h"
-#include "observe/health/snapshot_advice.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -366,8 +365,8 @@ int mount__view_commit(struct mount_view *v, const struct fs_view_report *r, str
 		metric_observe(&mt->views->commit_times, now_ns(mt) - begun_ns);
 	else if (err != ERR_CONFLICT && err != ERR_CANCELED)
 		log_failure(v, err);
-	if (err == ERR_NOSPACE && !mt->stopping) /* every user may list .paxfs/snapshots */
-		snapshot_advice_ask(mt->client, mt->cfg->endpoints, m);
+	if (err == ERR_NOSPACE) /* every user may list .paxfs/snapshots */
+		mount__advise_on_space(mt, m);
 	end(v, outcome_of(err));
 	return err;
 }

@@ -216,6 +216,13 @@ test-system: all helpers releases ## Run the system tests: real mounts, real pro
 test-system-quick: all helpers ## Run the system tests of tests/system/quick.list (as root)
 	@BUILD=$(BUILD) tests/system/run.sh --quick
 
+.PHONY: test-confined test-confined-quick
+test-confined: all helpers ## Run the suites on mounts that are confined to a volume, in each caching mode (as root)
+	@BUILD=$(BUILD) tests/scratch_disk.sh tests/run_confined.sh
+
+test-confined-quick: all helpers ## Run some cases of each of these suites and modes (as root)
+	@BUILD=$(BUILD) tests/scratch_disk.sh tests/run_confined.sh --quick
+
 lint: ## Check layering, sizes, names, purity, READMEs, this list and shell scripts
 	@BUILD=$(BUILD) JOBS=$(JOBS) tests/lint/run.sh
 

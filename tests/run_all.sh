@@ -82,6 +82,7 @@ on_mounts() {
 		lane_add mounts suites-fsync env MOUNT_OPTIONS=cache=fsync "${make_part[@]}" suites-quick SUITES=editor
 		lane_add mounts posix-spread env MOUNT_OPTIONS=spreadall "${make_part[@]}" test-posix
 		lane_add mounts posix-notify env MOUNT_OPTIONS=notify "${make_part[@]}" test-posix
+		lane_add mounts confined "${make_part[@]}" test-confined-quick
 		lane_add system system env NEMESIS_SEED="${NEMESIS_SEED:-1}" "${make_part[@]}" test-system
 	else
 		lane_add mounts posix tests/scratch_disk.sh "${make_part[@]}" test-posix

@@ -1,6 +1,6 @@
 #!/bin/bash
 # `make help` lists every phony target: each has `## what it does` behind its rule. And every system test runs:
-# tests/system/run.sh finds it in its folder, or a target names it. The cases of quick.list exist.
+# tests/system/run.sh finds it in its folder, or a target names it. The cases of its lists exist.
 # So do the tests that `make check-folder` chooses, for every folder.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -36,6 +36,11 @@ if [ -d tests/system ]; then
 				problem "tests/system/quick.list: $name.sh has no case $case"
 		done
 	done < <(grep '^[a-z]' tests/system/quick.list)
+	while read -r name case; do
+		grep -q "^test_$case()" tests/system/*/"$name.sh" ||
+			problem "tests/system/confined*.list: $name.sh has no case $case"
+	done < <(awk '/^\t/ {for (i = 1; i <= NF; i++) {sub("/", " ", $i); print $i}}
+		/^[a-z]/ && !/:$/ {for (i = 3; i <= NF; i++) print $1, $i}' tests/system/confined*.list 2>/dev/null)
 fi
 [ ! -e tests/check_folder.sh ] || problems_from < <(tests/check_folder.sh --list 2>&1 >/dev/null)
 finish

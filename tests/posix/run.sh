@@ -59,8 +59,8 @@ probe() { # probe NAME DIR [SAME_DIR]
 		failed=$((failed + 1))
 	fi
 }
-if [ -n "${MOUNT_OPTIONS:-}" ]; then
-	echo "mounted with $MOUNT_OPTIONS; not run on the disk"
+if [ -n "${MOUNT_OPTIONS:-}$VOLUME" ]; then
+	echo "mounted with ${MOUNT_OPTIONS:-defaults}${VOLUME:+, confined to $VOLUME}; not run on the disk"
 elif [ "$(stat -f -c %T "$T")" = ext2/ext3 ]; then # what the cases say of other file systems holds there
 	local_only=-l
 	probe ext4 "$T/ext4"
@@ -84,5 +84,6 @@ fi
 bound_begin && probe view "$T/view/view" && bound_commit || failed=$((failed + 1))
 exec 7>&-
 no_server_crashed || failed=$((failed + 1))
+confinement_holds || failed=$((failed + 1))
 echo "$passed passed, $failed failed"
 [ $failed -eq 0 ]

@@ -19,12 +19,12 @@ begin() { # begin OPTIONS
 	S=$(mktemp -d "$MNT/XXXXXX")
 	echo old | tee "$S/f" >"$S/mapped"
 	PAXFS_KEY_FILE=$(mount_key) LD_PRELOAD=$FAULTIO FAULTIO_BIND=127.0.1.21 \
-		"$PAXFS" mount -f "$EP" "$A" -o "exclusive,subdir=/${S##*/},$1" </dev/null >"$LOG" 2>&1 3>&- &
+		"$PAXFS" mount -f "$EP" "$A" -o "exclusive,subdir=$VOLUME/${S##*/},$1" </dev/null >"$LOG" 2>&1 3>&- &
 	remember owner $!
 	until_true 30 mountpoint -q "$A"
 }
 rival() { # rival SECONDS [OPTIONS]
-	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount --timeout "$1" "$EP" "$B" -o "exclusive,subdir=/${S##*/},${2:-rw}" 3>&- 5>&- 6>&-
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount --timeout "$1" "$EP" "$B" -o "exclusive,subdir=$VOLUME/${S##*/},${2:-rw}" 3>&- 5>&- 6>&-
 }
 rival_names_owner() { rival 1 2>&1 | grep "in exclusive use by .*:$A "; }
 rival_is_refused() { until_true 30 rival_names_owner; } # a busy machine needs over a second to connect

@@ -8,11 +8,14 @@
 
 DISK=$T/socket
 A=$MNT2/v
+! confined || A=$MNT2
+confine_by_case
 DB=postgres
 
 begin() { # begin CACHE TYPE:MIB...: the volume $A in a new store
-	new_store 2 "${@:2}"
+	MOUNT_KEY='' new_store 2 "${@:2}"
 	px volume create v
+	! confined || confine_case v
 	another_mount "cache=$1"
 }
 fill_volume() { px volume set v --quota 100K; }

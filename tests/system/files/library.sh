@@ -30,7 +30,7 @@ guest() { # guest MOUNT THE_SAME_ELSEWHERE CASE...: each is silent, and leaves n
 }
 third_mount() { # third_mount PROGRAM [OPTION...]
 	unmount_quietly "$THIRD"
-	"$1" mount "$(store_endpoints)" "$THIRD" "${@:2}"
+	PAXFS_KEY_FILE=$(mount_key) "$1" mount "$(store_endpoints)" "$THIRD" "${@:2}"
 }
 
 test_start() {

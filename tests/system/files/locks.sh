@@ -59,11 +59,11 @@ test_the_list() {
 	waiter_on_first
 	"$PAXFS" locks "$MNT" >"$T/list"
 	cat "$T/list"
-	grep -q 'posix  exclusive  held .* /held$' "$T/list"
-	grep -q 'posix  exclusive  waits .* /held$' "$T/list"
-	grep -q 'flock  exclusive  held .* /held$' "$T/list"
+	grep -q "posix  exclusive  held .* $VOLUME/held\$" "$T/list"
+	grep -q "posix  exclusive  waits .* $VOLUME/held\$" "$T/list"
+	grep -q "flock  exclusive  held .* $VOLUME/held\$" "$T/list"
 	grep -q ":$MNT2 " "$T/list"
-	"$PAXFS" locks -o json | grep -q '"path": *"/held"'
+	"$PAXFS" locks -o json | grep -q "\"path\": *\"$VOLUME/held\""
 	echo >&5
 	read -r line <&6
 	[ "$line" = written ]
@@ -135,7 +135,7 @@ test_read_only_mounts_lock_too() {
 	store
 	mkdir "$T/ro"
 	touch "$MNT/ro"
-	"$PAXFS" mount -o ro "$EP" "$T/ro"
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount -o ro "$EP" "$T/ro"
 	exec 5<"$T/ro/ro"
 	flock -s -n 5
 	if flock -n "$MNT/ro" true; then die "the reader's lock does not hold"; fi
@@ -147,7 +147,7 @@ test_local_locks_are_local() {
 	store
 	mkdir "$T/local"
 	touch "$MNT/l"
-	"$PAXFS" mount -o locallocks "$EP" "$T/local"
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount -o locallocks "$EP" "$T/local"
 	exec 5<"$T/local/l"
 	flock -n 5
 	if flock -n "$T/local/l" true; then die "no lock in one mount"; fi

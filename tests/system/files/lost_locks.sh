@@ -232,7 +232,7 @@ syncs_have_ended() { # their threads have descriptors of their own
 }
 test_an_interrupted_unlock_keeps_the_write_error() {
 	begin
-	"$PAXFS" volume create small --quota 2M
+	small_volume small 2
 	truncate -s 4K "$MNT/small/sparse"
 	until_true 30 is_full "$MNT/small"
 	player_start

@@ -190,28 +190,41 @@ test_in_a_transaction() {
 available() { df -k --output="$1" "$2" | tail -n 1 | tr -d ' '; }
 is_full() { [ "$(available "$1" "$2")" = 0 ]; }
 counts_only_its_root() { [ "$(available avail "$1")" = 4092 ]; }
+begin_in_volume() { # begin_in_volume OPTIONS QUOTA_OPTION...: also sets V to a new volume
+	local name=v$SRANDOM
+	if confined; then
+		EP=$(store_endpoints)
+		"$PAXFS" volume create "$name" -e "$EP" "${@:2}"
+		confine_case "$name"
+		begin "$1"
+		rmdir "$D"
+		D=$MNT V=$M
+	else
+		begin "$1"
+		V=$D/v
+		"$PAXFS" volume create "$V" "${@:2}"
+	fi
+}
 test_df_shows_freed_space_at_once() {
 	local mode
 	for mode in "${MODES[@]}"; do
-		begin "$mode"
-		"$PAXFS" volume create "$D/v" --quota 8M
-		head -c 2M /dev/zero >"$D/v/large"
-		head -c 2M /dev/zero | split -b 128K - "$D/v/small"
-		"$PAXFS" volume set "$D/v" --quota 4M
-		until_true 20 is_full avail "$D/v"
-		rm "$D"/v/*
-		[ "$(available avail "$D/v")" -ge 4092 ] # reaped files may be subtracted twice for a moment
-		until_true 20 counts_only_its_root "$D/v"
+		begin_in_volume "$mode" --quota 8M
+		head -c 2M /dev/zero >"$V/large"
+		head -c 2M /dev/zero | split -b 128K - "$V/small"
+		"$PAXFS" volume set "$V" --quota 4M
+		until_true 20 is_full avail "$V"
+		rm "$V"/*
+		[ "$(available avail "$V")" -ge 4092 ] # reaped files may be subtracted twice for a moment
+		until_true 20 counts_only_its_root "$V"
 	done
 }
 test_a_temporary_file_counts_for_its_volume() {
-	begin rw
-	"$PAXFS" volume create "$D/v" --inodes 2
-	hold first tmpfile "$D/v"
-	until_true 20 is_full iavail "$D/v"
-	until_true 20 fails_with 'quota exceeded' hold second tmpfile "$D/v"
+	begin_in_volume rw --inodes 2
+	hold first tmpfile "$V"
+	until_true 20 is_full iavail "$V"
+	until_true 20 fails_with 'quota exceeded' hold second tmpfile "$V"
 	fails_with 'cross-device' ln -L "${held[first]}" "$D/outside"
-	ln -L "${held[first]}" "$D/v/name"
+	ln -L "${held[first]}" "$V/name"
 }
 test_the_store_is_whole() {
 	begin rw

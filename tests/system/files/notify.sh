@@ -25,7 +25,7 @@ like_a_local_disk() { # like_a_local_disk WRITER_OPTIONS [SUBSCRIBER_OPTIONS]
 	local top
 	unmount_quietly "$T/writer"
 	mkdir -p "$T/writer"
-	"$PAXFS" mount "$(store_endpoints)" "$T/writer" -o "$1" 3>&-
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$(store_endpoints)" "$T/writer" -o "$1" 3>&-
 	top=$(mktemp -d "$T/writer/XXXXXX")
 	W=$top/tree L=$T/disk/${top##*/}/tree
 	mkdir -p "$W" "$top/outside" "$L" "$L/../outside"
@@ -123,7 +123,7 @@ test_close_write_waits_for_the_close() {
 test_commands_and_commits_are_closed_at_once() {
 	new_tree
 	listen events "$S"
-	"$PAXFS" put "${W##*/}/put" one
+	"$PAXFS" put "$VOLUME/${W##*/}/put" one
 	PATIENCE=5 hears 'CREATE ./put' 'MODIFY ./put' 'CLOSE_WRITE,CLOSE ./put'
 	(cd "$W" && "$PAXFS" txn -- sh -c 'echo a >a; mv put b')
 	PATIENCE=5 hears 'CREATE ./a' 'CLOSE_WRITE,CLOSE ./a' 'MOVED_FROM ./put' 'MOVED_TO ./b'

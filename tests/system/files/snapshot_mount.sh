@@ -13,7 +13,8 @@ is() { [ "$1" = "$2" ] || die "\"$1\" instead of \"$2\""; }
 as() { setpriv --reuid "$1" --regid "$1" --clear-groups "${@:2}"; }
 mount2() { # mount2 OPTIONS: its process is $SERVER
 	unmount_quietly "$MNT2"
-	"$PAXFS" mount "$(store_endpoints)" "$MNT2" -f -o "$1" >>"$T/data/second.log" 2>&1 3>&- &
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$(store_endpoints)" "$MNT2" -f -o "$1" \
+		>>"$T/data/second.log" 2>&1 3>&- &
 	SERVER=$!
 	until_true 60 grep -q " $MNT2 fuse" /proc/mounts
 }
@@ -160,9 +161,9 @@ test_many_need_little_memory() {
 
 test_mount_one() {
 	ln -s "$PAXFS" "$T/mount.paxfs"
-	fails_with 'snapshot.*nosuch' "$T/mount.paxfs" "$(store_endpoints)" "$MNT2" -o snapshot=nosuch
-	"$T/mount.paxfs" "$(store_endpoints)" "$MNT2" -o snapshot=first,rw,suid,dev
-	grep " $MNT2 fuse.paxfs ro,nosuid,nodev," /proc/mounts
+	PAXFS_KEY_FILE=$(mount_key) fails_with 'snapshot.*nosuch' "$T/mount.paxfs" "$(store_endpoints)" "$MNT2" -o snapshot=nosuch
+	PAXFS_KEY_FILE=$(mount_key) "$T/mount.paxfs" "$(store_endpoints)" "$MNT2" -o snapshot=first,rw,suid,dev
+	grep " $MNT2 fuse.paxfs${VOLUME:+.subdir} ro,nosuid,nodev," /proc/mounts
 	diff -r "$T/tree" "$MNT2/tree"
 	is "$(sqlite3 "$MNT2/tree/db" 'select x from t')" 42
 	is "$(stat -c '%a %t:%T' "$MNT2/id" "$MNT2/zero" | xargs)" "6755 0:0 666 1:5"

@@ -127,7 +127,7 @@ test_many_mounts_hurry_near_a_quota() {
 	store
 	trap 'for i in {1..8}; do unmount_quietly "$T/idle$i"; done' EXIT
 	for i in {1..8}; do MNT2=$T/idle$i second_mount; done
-	"$PAXFS" volume create "$MNT/v" --quota 8M
+	small_volume v 8
 	touch "$MNT"/v/{1..7}
 	head -c 7600K /dev/zero >"$MNT/v/ballast"
 	began=$SECONDS

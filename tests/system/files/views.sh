@@ -23,7 +23,7 @@ remount() { # remount OPTIONS: MNT2, with its log in $T/log and its process in $
 	unmount_quietly "$MNT2"
 	mkdir -p "$MNT2"
 	rm -f "$T/log" # the last mount may still write it
-	"$PAXFS" mount "$(store_endpoints)" "$MNT2" -f -o "$1" >"$T/log" 2>&1 3>&- 7>&- &
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$(store_endpoints)" "$MNT2" -f -o "$1" >"$T/log" 2>&1 3>&- 7>&- &
 	SERVER=$!
 	until_true 60 mountpoint -q "$MNT2"
 }
@@ -48,7 +48,7 @@ test_start() {
 	chmod 755 "$T"
 	store_up 1 2
 	second_mount
-	"$PAXFS" local status --data "$T/data" -o json | jq -r '.[-1].metrics' >"$T/metrics"
+	mount_metrics >"$T/metrics"
 	chmod 777 "$MNT"
 }
 

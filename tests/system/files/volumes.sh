@@ -4,6 +4,7 @@
 . "$(dirname "$0")/../lib/shards_lib.sh"
 
 EDQUOT='Disk quota exceeded'
+confine_by_case
 
 figure() { px volume ls -o json | jq -er ".volumes[] | select(.path == \"/$1\") | $2"; } # figure VOLUME JQ
 begin() { # begin [OPTION...]: sets NAME and V to a new volume
@@ -11,7 +12,14 @@ begin() { # begin [OPTION...]: sets NAME and V to a new volume
 	NAME=${FUNCNAME[1]#test_}
 	V=$MNT/$NAME
 	px volume create "$V" "$@"
+	confined || return 0
+	confine_case "$NAME"
+	V=$T/view
+	unmount_quietly "$V"
+	MNT2=$V second_mount
 }
+volume_in() { if confined; then echo "$1"; else echo "$1/$NAME"; fi; } # volume_in MOUNT: its path to the case's volume
+store_in() { if confined; then echo "$MNT"; else echo "$1"; fi; } # store_in MOUNT: it, if it has the whole store
 mount2() { # mount2 PROGRAM [OPTION...]
 	unmount_quietly "$MNT2"
 	mkdir -p "$MNT2"
@@ -182,20 +190,24 @@ test_each_kind_of_mount_is_refused_in_time() {
 	endpoints
 	for cache in default close fsync; do
 		px volume create "$cache" --quota 1M
+		NAME=$cache
+		! confined || confine_case "$cache"
 		if [ $cache = default ]; then mount2 "$PAXFS"; else mount2 "$PAXFS" -o "cache=$cache"; fi
-		fill "$MNT2/$cache/f" >"$T/$cache.out"
+		fill "$(volume_in "$MNT2")/f" >"$T/$cache.out"
 		has_lines "$T/$cache.out" 33
 		refused_in_time "$T/$cache.out" "$(sed -n 32p "$T/$cache.out")"
-		echo text >"$MNT2/beside"
-		rm "$MNT2/$cache"/f*
-		cp "$MNT2/beside" "$MNT2/$cache"
-		sync "$MNT2/beside"
+		echo text >"$(store_in "$MNT2")/beside"
+		rm "$(volume_in "$MNT2")"/f*
+		cp "$(store_in "$MNT2")/beside" "$(volume_in "$MNT2")"
+		sync "$(store_in "$MNT2")/beside" "$(volume_in "$MNT2")/beside"
 		equals_a_walk "$cache"
 	done
 }
 
 test_a_full_volume() {
+	local top
 	begin
+	top=$(stat -c %m "$V")
 	mkdir "$V/many"
 	touch "$V"/many/{1..300}
 	head -c 1M /dev/zero | tee "$V"/{f,g} >"$V/kept"
@@ -211,8 +223,8 @@ test_a_full_volume() {
 	exits 1 'reached its quota' px put "$NAME/new" -f <(head -c 2M /dev/zero)
 	for last in 1 300; do # one request, and pieces
 		# shellcheck disable=SC2046 # one word for each name
-		px txn --mount "$MNT" -- touch "$MNT/half" $(seq -f "$V/new%g" $last) 2>&1 | grep 'reached its quota'
-		[ ! -e "$MNT/half" ]
+		px txn --mount "$top" -- touch "$top/half" $(seq -f "$V/new%g" $last) 2>&1 | grep 'reached its quota'
+		[ ! -e "$top/half" ]
 	done
 	chmod 600 "$V/f"
 	getfacl "$V/f" | grep -x mask::---
@@ -220,7 +232,7 @@ test_a_full_volume() {
 	mv "$V/f" "$V/renamed"
 	flock "$V/renamed" truncate -s 1000 "$V/renamed"
 	rm "$V/renamed"
-	px txn -q --mount "$MNT" -- sh -ec "touch -a $V/g; rm -r $V/g $V/many"
+	px txn -q --mount "$top" -- sh -ec "touch -a $V/g; rm -r $V/g $V/many"
 	px volume set "$V" --quota 0 --inodes 2
 	echo more >>"$V/kept"
 	exits 1 "$EDQUOT" touch "$V/third"
@@ -262,7 +274,8 @@ test_a_full_volume_shrinks() {
 }
 
 overwrites_through() { # overwrites_through "PROGRAM [OPTION...]"...
-	local how f=$MNT2/${V##*/}/f
+	local how f
+	f=$(volume_in "$MNT2")/f
 	patch() { dd if="$T/new" of="$f" bs=200K count=1 seek="$1" oflag=seek_bytes conv=notrunc,fsync status=none; }
 	dd if=/dev/zero of="$V/f" bs=1M seek=63 count=2 status=none # two stripes, behind a hole
 	printf 12345 >"$V/f.mapped"
@@ -343,7 +356,7 @@ test_a_mount_falls_silent_after_a_delete() {
 	mount_to_freeze
 	stripes "$V/f" 3
 	soon figure "$NAME" '.used_bytes > 4000'
-	perl -e 'unlink shift and kill STOP => shift' "$T/$NAME/$NAME/f" "$(server_of $DELETER)"
+	perl -e 'unlink shift and kill STOP => shift' "$(volume_in "$T/$NAME")/f" "$(server_of $DELETER)"
 	soon is_exact "$NAME"
 	kill -CONT $DELETER
 	equals_a_walk "$NAME"
@@ -351,15 +364,16 @@ test_a_mount_falls_silent_after_a_delete() {
 test_a_lone_mount_stops_while_it_reaps() {
 	begin
 	unmount_quietly "$MNT2"
+	unmount_quietly "$T/view"
 	px umount "$MNT"
 	mount_to_freeze
-	head -c 1M /dev/zero >"$T/$NAME/$NAME/f"
-	stripes "$T/$NAME/$NAME/large" 1500
+	head -c 1M /dev/zero >"$(volume_in "$T/$NAME")/f"
+	stripes "$(volume_in "$T/$NAME")/large" 1500
 	soon figure "$NAME" '.used_bytes > 2548576'
-	perl -e 'open F, $ARGV[0]; unlink shift' "$T/$NAME/$NAME/large"
+	perl -e 'open F, $ARGV[0]; unlink shift' "$(volume_in "$T/$NAME")/large"
 	until_true 30 figure "$NAME" '.used_inodes == 2'
 	signal_now STOP $DELETER
-	faulty_mount
+	MOUNT_KEY='' faulty_mount
 	soon is_exact "$NAME"
 	kill -CONT $DELETER
 	equals_a_walk "$NAME"
@@ -377,14 +391,14 @@ test_deleted_files_count_only_while_open() {
 	until_true 30 mountpoint -q "$T/silent"
 	head -c 2M /dev/urandom | tee "$T/text" >"$V/unknown"
 	echo text >"$V/held"
-	exec 3<"$MNT2/$NAME/held"
+	exec 3<"$(volume_in "$MNT2")/held"
 	perl -e 'open F, shift; mkdir "$ARGV[0]/opened"; sleep 1 until -e "$ARGV[0]/woken" or time > $^T + 200; print <F>' \
-		"$T/silent/$NAME/unknown" "$T" 3<&- >"$T/read" &
+		"$(volume_in "$T/silent")/unknown" "$T" 3<&- >"$T/read" &
 	until_true 30 test -e "$T/opened"
 	signal_now STOP $silent
 	rm "$V"/{unknown,held}
 	for _ in {1..6}; do
-		cp "$T/text" "$MNT2/$NAME/f"
+		cp "$T/text" "$(volume_in "$MNT2")/f"
 		rm "$V/f"
 	done
 	soon figure "$NAME" '.used_bytes == 2 * 139 + 5'
@@ -428,11 +442,11 @@ test_lowering_under_load() {
 		px volume set "$V" --quota 10G
 		mount2 "$PAXFS" -o "cache=$cache"
 		mkdir "$V/$cache"
-		churn "$MNT2/neighbour" &
+		churn "$(store_in "$MNT2")/neighbour" &
 		neighbour=$!
 		fill "$V/$cache." >"$T/default.out" &
 		writers=($!)
-		fill "$MNT2/$NAME/$cache/f" >"$T/$cache.out" &
+		fill "$(volume_in "$MNT2")/$cache/f" >"$T/$cache.out" &
 		writers+=($!)
 		until_true 30 has_lines "$T/$cache.out" 20
 		since=$(now_ms)
@@ -442,7 +456,7 @@ test_lowering_under_load() {
 		wait $neighbour
 		refused_in_time "$T/default.out" "$since"
 		refused_in_time "$T/$cache.out" "$since"
-		sync "$MNT2/neighbour"
+		sync "$(store_in "$MNT2")/neighbour" "$(volume_in "$MNT2")"
 		equals_a_walk "$NAME"
 		rm -r "${V:?}"/*
 		soon is_exact "$NAME" # else the next refusal waits for that space

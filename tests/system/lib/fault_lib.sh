@@ -134,7 +134,7 @@ same_and_clean() {
 fault_cleanup() {
 	set +e
 	local f
-	for f in "$T/mnt4" "$T/mnt3" "$MNT2" "$MNT"; do # not without a limit: the store may be down
+	for f in "$T/view" "$T/mnt4" "$T/mnt3" "$MNT2" "$MNT"; do # not without a limit: the store may be down
 		grep -q " $f fuse" /proc/mounts || continue
 		timeout -s KILL 20 umount "$f" 2>/dev/null || umount -l "$f"
 	done

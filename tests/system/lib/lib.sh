@@ -4,6 +4,7 @@
 # A test file defines functions test_*; each runs in a subshell with `set -e` in the order of
 # definition; its output is shown only when it fails. PAXFS is the binary, T the scratch directory.
 # ONLY="start git" runs these alone. With DOOR=closed, store_up closes its store: all use keys and TLS.
+# DOOR=confined also confines the key of the mounts to a volume (confined_lib.sh).
 # MOUNT_OPTIONS=a,b go to the mounts of store_up and second_mount.
 # If a file sets SEED, that seeds the $RANDOM of each test, though not of the test's own subshells.
 
@@ -23,6 +24,8 @@ LEVEL6=${LEVEL6:-$RELEASES_DIR/a3c23f6a/paxfs}
 THIS_VERSION=$PAXFS
 FOUNDER= # see for_releases
 export NEWEST_LEVEL=7 NEW_STORE_LEVEL=8 # after `upgrade --finish`, and of a new store
+# shellcheck source=tests/system/lib/confined_lib.sh
+. "$(dirname "${BASH_SOURCE[0]}")/confined_lib.sh"
 
 note() { echo "    $*" >&3; }
 skip() { echo "$*" >"$T/skip.reason"; } # the test goes on, and counts as skipped unless it fails
@@ -53,7 +56,7 @@ until_true() {
 # version upgrades it to level 7. Without the releases, as in `make test`, COMMAND makes new stores.
 for_releases() { # for_releases COMMAND...
 	local FOUNDER=
-	[[ ! -x $LEVEL6 || $PAXFS != "$THIS_VERSION" ]] || FOUNDER=$LEVEL6
+	[[ ! -x $LEVEL6 || $PAXFS != "$THIS_VERSION" ]] || confined || FOUNDER=$LEVEL6
 	"$@"
 }
 finish_upgrade() { "$PAXFS" upgrade --finish -t 60 -e "$1" | grep "^level $NEWEST_LEVEL is in force"; }
@@ -68,11 +71,13 @@ make_store() { # make_store init|create OPTION...: of the blank nodes at $EP
 	[ -z "$FOUNDER" ] || finish_upgrade "$EP"
 }
 store_up() { # store_up [NODES [GROUPS]]
-	local_store "$T/data" --mount "$MNT" --nodes "${1:-3}" --groups "${2:-4}" \
-		${MOUNT_OPTIONS:+--mount-options "$MOUNT_OPTIONS"}
+	local mount=(--mount "$MNT" ${MOUNT_OPTIONS:+--mount-options "$MOUNT_OPTIONS"})
+	! confined || mount=()
+	local_store "$T/data" "${mount[@]}" --nodes "${1:-3}" --groups "${2:-4}"
 	EP=$(cat "$T/data/endpoints")
 	export PAXFS_ENDPOINTS=$EP
 	[ "${DOOR:-}" != closed ] || store_close
+	! confined || { store_close && refusals_begin && confined_mount; }
 }
 store_close() { # without the restart, root's mount would go on in plaintext
 	"$PAXFS" access close --yes && grant_mounts &&
@@ -82,8 +87,14 @@ store_create() { # store_create OPTION...: of the blank nodes at $EP
 	rm -f "$PAXFS_KEY_DIR"/*.pin # an earlier store may have had the addresses
 	make_store create "$@" && grant_mounts
 }
-grant_mounts() { "$PAXFS" access grant mount mounts --endpoints "$EP" --make-key "$T/data/mount.key"; }
-mount_key() { [ ! -e "$T/data/mount.key" ] || echo "$T/data/mount.key"; }
+grant_mounts() {
+	if [ -n "$VOLUME" ]; then
+		"$PAXFS" volume create --parents "$VOLUME" --endpoints "$EP" && grant_confined mount "$VOLUME"
+	else
+		"$PAXFS" access grant mount mounts --endpoints "$EP" --make-key "$T/data/mount.key"
+	fi
+}
+mount_key() { [ ! -e "$T/data/mount.key" ] || echo "$T/data/${MOUNT_KEY:-mount}.key"; }
 store_endpoints() { cat "$T/data/endpoints"; }
 node_pid() { cut -d' ' -f1 "$T/data/n$1.pid"; }
 mount_pid() { cut -d' ' -f1 "$T/data/mount.pid"; }
@@ -119,10 +130,17 @@ kill_node() { # kill_node ID [SIGNAL]
 	[ "${2:-KILL}" != KILL ] || until_true 10 gone "$pid"
 	return 0
 }
-restart_nodes() { "$PAXFS" local up --data "$T/data" >/dev/null; }
+restart_nodes() { "$PAXFS" local up --data "$T/data" >/dev/null && { ! confined || confined_mount_revive; }; }
 second_mount() {
 	mkdir -p "$MNT2"
 	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$EP" "$MNT2" ${MOUNT_OPTIONS:+-o "$MOUNT_OPTIONS"}
+}
+mount_metrics() { # the address of $MNT's metrics
+	if confined; then
+		grep -o 'http://127[0-9.:]*' "$T/data/mount.log" | tail -n 1 | cut -d/ -f3
+	else
+		"$PAXFS" local status --data "$T/data" -o json | jq -r '.[-1].metrics'
+	fi
 }
 mounts_buffer() { [[ ,${MOUNT_OPTIONS:-}, == *,cache=close,* ]]; }
 mount_figure() { # mount_figure MOUNT NAME: one of its statistics
@@ -211,6 +229,7 @@ cleanup() {
 	for p in "$T"/data/n*.pid "$T"/data/mount.pid; do
 		[ ! -f "$p" ] || kill -CONT "$(cut -d' ' -f1 "$p")" 2>/dev/null
 	done
+	! confined || confined_mount_end
 	[ ! -f "$T/data/local.json" ] || "$PAXFS" local down --force --data "$T/data" >/dev/null 2>&1
 	unmount_quietly "$MNT"
 	if grep -q " $T/" /proc/mounts; then
@@ -224,7 +243,7 @@ cleanup() {
 seed_random() { [ -z "${SEED:-}" ] || RANDOM=$(cksum <<<"$SEED $1" | cut -d' ' -f1); }
 
 run_tests() {
-	local name log rc skipped=0
+	local name log rc why skipped=0
 	exec 3>&1
 	trap '"${CLEANUP:-cleanup}"' EXIT
 	trap 'exit 1' INT TERM
@@ -240,6 +259,10 @@ run_tests() {
 			shopt -u extdebug
 		done | sort -k2n | awk '{print $1}'); do
 		case " ${ONLY:-${name#test_}} " in *" ${name#test_} "*) ;; *) continue ;; esac
+		if why=$(left_out "${name#test_}"); then
+			echo "  out   ${0##*/}: ${name#test_}: $why"
+			continue
+		fi
 		log=$T/$name.log
 		rm -f "$T/skip.reason"
 		(
@@ -250,6 +273,7 @@ run_tests() {
 		) >"$log" 2>&1
 		rc=$?
 		no_server_crashed 2>>"$log" || rc=1
+		confinement_holds >>"$log" 2>&1 || rc=1
 		if [ $rc -eq 0 ] && [ -e "$T/skip.reason" ]; then
 			skipped=$((skipped + 1))
 			echo "  skip  ${0##*/}: ${name#test_}: $(<"$T/skip.reason")"

@@ -13,7 +13,8 @@ begin() { # begin [OPTIONS [PROGRAM]]
 	S=$(mktemp -d "$MNT/XXXXXX")
 	D=$M/${S##*/}
 	export PAXFS_ENDPOINTS D
-	"${WRAP[@]}" "${2:-$PAXFS}" mount -f "$PAXFS_ENDPOINTS" "$M" -o "${1:-rw}" >"$LOG" 2>&1 3>&- &
+	PAXFS_KEY_FILE=$(mount_key) "${WRAP[@]}" "${2:-$PAXFS}" mount -f "$PAXFS_ENDPOINTS" "$M" -o "${1:-rw}" \
+		>"$LOG" 2>&1 3>&- &
 	ANCHOR=$!
 	until_true 20 mountpoint -q "$M"
 }

@@ -33,7 +33,7 @@ subscribe() { # subscribe OPTIONS: mounts anew, and sets ANCHOR
 	mkdir -p "$MNT2"
 	PAXFS_ENDPOINTS=$(store_endpoints)
 	export PAXFS_ENDPOINTS
-	"$PAXFS" mount -f "$PAXFS_ENDPOINTS" "$MNT2" -o "$1" >"$LOG" 2>&1 3>&- &
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount -f "$PAXFS_ENDPOINTS" "$MNT2" -o "$1" >"$LOG" 2>&1 3>&- &
 	ANCHOR=$!
 	until_true 60 mountpoint -q "$MNT2"
 }

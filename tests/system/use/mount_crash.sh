@@ -14,7 +14,7 @@ begin() { # begin [OPTIONS]
 	export PAXFS_ENDPOINTS
 	PAXFS_ENDPOINTS=$(store_endpoints)
 	mkdir -p "$M"
-	"$PAXFS" mount --foreground "$PAXFS_ENDPOINTS" "$M" ${1:+-o "$1"} >"$LOG" 2>&1 3>&- &
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount --foreground "$PAXFS_ENDPOINTS" "$M" ${1:+-o "$1"} >"$LOG" 2>&1 3>&- &
 	ANCHOR=$!
 	echo "$ANCHOR" >"$T/anchor"
 	until_true 20 mountpoint -q "$M"
@@ -59,7 +59,7 @@ test_start() { store_up 3 4; }
 
 test_open_files_go_on() {
 	mkdir -p "$MNT/top/dir"
-	begin subdir=/top
+	begin "subdir=$VOLUME/top"
 	player_start
 	for key in a b c d; do
 		hear ok open $key "$M/$key"
@@ -192,7 +192,7 @@ test_a_lost_write_back_fences_its_file() {
 is_full() { ! head -c 1M /dev/urandom >>"$MNT/small/filler"; }
 test_a_write_error_outlives_the_server() {
 	begin
-	"$PAXFS" volume create small --quota 2M
+	small_volume small 2
 	truncate -s 4K "$MNT/small/sparse"
 	until_true 30 is_full
 	for mode in strict close fsync; do

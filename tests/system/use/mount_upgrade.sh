@@ -25,7 +25,8 @@ remount() { # remount OPTIONS: at $MNT2; sets ANCHOR
 	rm -f "$T/stop"
 	PAXFS_ENDPOINTS=$(store_endpoints)
 	export PAXFS_ENDPOINTS
-	"$PAXFS" mount "$PAXFS_ENDPOINTS" "$MNT2" -f -o "$1" >>"$T/data/second.log" 2>&1 3>&- &
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$PAXFS_ENDPOINTS" "$MNT2" -f -o "$1" \
+		>>"$T/data/second.log" 2>&1 3>&- &
 	ANCHOR=$!
 	until_true 60 grep -q " $MNT2 fuse" /proc/mounts
 	ls "$MNT2" >/dev/null

@@ -84,6 +84,7 @@ static bool serve(const struct kv_janitor *j, struct fs *fs)
  */
 bool fs_volumes_be_janitor(const struct kv_janitor *j)
 {
+	static const struct fs_options o = {.janitor = true};
 	struct fs_backend b;
 	struct fs *fs = NULL;
 	struct msg m;
@@ -93,7 +94,7 @@ bool fs_volumes_be_janitor(const struct kv_janitor *j)
 	CHECK(kv_client_id(j->client) != 0);
 	do {
 		fs_backend_kv(&b, j->client, j->env, j->fibers);
-		err = fs_open(&b, NULL, &fs, &m);
+		err = fs_open(&b, &o, &fs, &m);
 	} while (err == ERR_READ_ONLY && rest(j, HOLD_LOOK_NS));
 	is_done = !err && serve(j, fs);
 	fs_close(fs);

@@ -329,12 +329,13 @@ static int look_at_found(struct sweep *s)
 
 static int sweep_items(struct sweep *s, const struct txn_read_result *r)
 {
+	bool drops_locks = s->fs->o.trail || s->fs->o.janitor;
 	struct fs_key_parts p;
 	int err = 0;
 
 	for (uint32_t i = 0; !err && i < r->item_count; i++) {
 		if (!fs__key_parse(r->items[i].key, &p) || r->items[i].key.len > KEY_SIZE_MAX ||
-		    (p.kind != FS_KIND_REAP && (p.kind != FS_KIND_LOCK || !s->fs->o.trail)))
+		    (p.kind != FS_KIND_REAP && (p.kind != FS_KIND_LOCK || !drops_locks)))
 			continue;
 		s->found[s->count].len = 0;
 		fs__key_bytes(&s->found[s->count++], r->items[i].key);

@@ -39,6 +39,8 @@ store_up "${NODES:-1}" 4 >"$T/up.log" 2>&1 || {
 	cat "$T/up.log"
 	cannot "the store does not start"
 }
+# Without a quota, a volume's size is its use plus the store's free space, which two mounts see at different times.
+! confined || "$PAXFS" volume set "$VOLUME" --quota 1T >>"$T/up.log" || cannot "the volume gets no quota"
 second_mount >>"$T/up.log" 2>&1 || cannot "the second mount: $(tail -1 "$T/up.log")"
 
 passed=0

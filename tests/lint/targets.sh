@@ -39,7 +39,7 @@ if [ -d tests/system ]; then
 	while read -r name case; do
 		grep -q "^test_$case()" tests/system/*/"$name.sh" ||
 			problem "tests/system/confined*.list: $name.sh has no case $case"
-	done < <(awk '/^\t/ {for (i = 1; i <= NF; i++) {sub("/", " ", $i); print $i}}
+	done < <(awk '/^\t/ {for (i = 1; i <= NF; i++) {split($i, part, "/"); print part[1], part[2]}}
 		/^[a-z]/ && !/:$/ {for (i = 3; i <= NF; i++) print $1, $i}' tests/system/confined*.list 2>/dev/null)
 fi
 [ ! -e tests/check_folder.sh ] || problems_from < <(tests/check_folder.sh --list 2>&1 >/dev/null)

@@ -1,3 +1,4 @@
+#include <stdlib.h>
 #include <sys/uio.h>
 
 #include "tests/posix/probe.h"
@@ -24,18 +25,21 @@ static void far_offsets(void) /* beyond 32 and 40 bits */
 	WANT_EQ(pread(there, b, 8, 1ll << 43), 0);
 }
 
+/* A confined mount writes only up to 16 TiB. */
 static void the_last_byte(void)
 {
+	const char *door = getenv("DOOR");
+	off_t end = 1ll << (door && strcmp(door, "confined") == 0 ? 44 : 53);
 	int fd = file("f", ""), there = open(see("f"), O_RDONLY);
 	char b[8];
 
-	WANT_EQ(pwrite(fd, "z", 1, (1ll << 53) - 1), 1);
-	WANT_EQ(seen("f").st_size, 1ll << 53);
-	WANT_EQ(pread(there, b, 8, (1ll << 53) - 2), 2);
+	WANT_EQ(pwrite(fd, "z", 1, end - 1), 1);
+	WANT_EQ(seen("f").st_size, end);
+	WANT_EQ(pread(there, b, 8, end - 2), 2);
 	WANT_EQ(b[1], 'z');
-	WANT_ERRNO(pwrite(fd, "z", 1, 1ll << 53), EFBIG);
+	WANT_ERRNO(pwrite(fd, "z", 1, end), EFBIG);
 	WANT_ERRNO(ftruncate(fd, (1ll << 53) + 1), EFBIG);
-	WANT_EQ(seen("f").st_size, 1ll << 53);
+	WANT_EQ(seen("f").st_size, end);
 }
 
 static void at_the_end(void)

@@ -50,9 +50,9 @@ confined_mount_end() {
 }
 
 left_out() { # left_out CASE: prints the reason
-	confined && awk -v name="$(basename "$0" .sh)/$1" '
+	confined && awk -v name="$(basename "$0" .sh)/$1" -v mode="${MOUNT_OPTIONS:-}" '
 		/^[a-z].*:$/ {reason = substr($0, 1, length($0) - 1)}
-		/^\t/ {for (i = 1; i <= NF; i++) if ($i == name) found = reason}
+		/^\t/ {for (i = 1; i <= NF; i++) if ($i == name || $i == name "/" mode) found = reason}
 		END {print found; exit found == ""}' "$CONFINED_LIST"
 }
 

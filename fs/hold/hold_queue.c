@@ -547,18 +547,20 @@ static int watch(struct fs *fs, struct fs_task *t)
 }
 
 /* A look reads the records of all mounts, so a crowd shares that work. The others may all be dead,
- * so a mount skips at most twice its average. */
+ * so a mount skips at most twice its average. Tenants never look, not even after their own crash, so
+ * the janitor looks more often, and skips nothing. */
 static void tick(struct fs *fs)
 {
+	uint64_t pause_ns = fs->o.janitor ? HOLD_LOOK_NS / 4 : HOLD_LOOK_NS;
 	struct fs_holds *h = fs->holds;
 
-	if (h->look_ns && (h->others <= HOLD_CROWD || env_random(fs->b.env) % h->others < HOLD_CROWD ||
+	if (h->look_ns && (fs->o.janitor || h->others <= HOLD_CROWD ||
+			   env_random(fs->b.env) % h->others < HOLD_CROWD ||
 			   ++h->looks_skipped > 2 * h->others / HOLD_CROWD)) {
 		h->looks_skipped = 0;
 		hold__look_for_dead(fs);
 	}
-	h->look_ns = env_mono_ns(fs->b.env) + HOLD_LOOK_NS +
-		     env_random(fs->b.env) % HOLD_LOOK_NS;
+	h->look_ns = env_mono_ns(fs->b.env) + pause_ns + env_random(fs->b.env) % pause_ns;
 }
 
 static void wait_for_session(struct fs *fs, struct fs_task *t)

@@ -14,6 +14,7 @@ grant_confined() { # grant_confined KEY PATH: makes $T/data/KEY.key
 # For files that make a volume in each case. $MNT stays trusted, and later mounts of this case get the volume's key.
 confine_by_case() { VOLUME='' TRUSTED=$MNT; }
 confine_case() { # confine_case VOLUME_NAME
+	# shellcheck disable=SC2034 # for mount_key
 	MOUNT_KEY=$1
 	grant_confined "$1" "/$1"
 }

@@ -7,7 +7,7 @@
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 quick=false
-[ "${1:-}" != --quick ] || { quick=true && shift; }
+[ "${1:-}" != --quick ] || { quick=true; shift; }
 export DOOR=confined
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
@@ -31,6 +31,6 @@ while read -r name mode cases; do
 	failed=$((failed + ${BASH_REMATCH[2]:-1}))
 	results+=("$name/$mode: ${BASH_REMATCH[0]:-no verdict} ($((SECONDS - begin)) s)")
 done < <(grep '^[a-z]' "$here/system/confined_runs.list")
-[ ${#results[@]} -gt 0 ] || { results=("no such run: $*") && failed=1; }
+[ ${#results[@]} -gt 0 ] || { results=("no such run: $*"); failed=1; }
 printf '%s\n' "${results[@]}" "$passed passed, $failed failed"
 [ $failed -eq 0 ]

@@ -172,7 +172,8 @@ static int check_reusable(struct kv_client *c, const struct kv_volume *v, const 
 	return errand_end(&q, err == ERR_CONDITION ? ERR_EXISTS : err);
 }
 
-/* An id with use but no record has lost that in a rescue. */
+/* An id with use but no record has lost that in a rescue. A writing tenant may have left records for
+ * future inode numbers, which count as no use, so its id never returns. */
 static int find_free(struct kv_client *c, const struct kv_volumes *all, uint32_t *index)
 {
 	struct kv_snaps snaps = {0};
@@ -186,7 +187,8 @@ static int find_free(struct kv_client *c, const struct kv_volumes *all, uint32_t
 	err = kv_snaps_list(c, &snaps, &m);
 	err = err ? err : ERR_EXISTS;
 	while (err == ERR_EXISTS && (*index)-- > 0)
-		if (all->of[*index].root && !all->of[*index].used.bytes)
+		if (all->of[*index].root && !all->of[*index].used.bytes &&
+		    !all->of[*index].had_writer)
 			err = check_reusable(c, &all->of[*index], &snaps);
 	kv_snaps_release(&snaps);
 	return err == ERR_EXISTS ? ERR_LIMIT : err;

@@ -260,6 +260,15 @@ static void change_root(uint64_t root, bool exists)
 	txn_result_release(&r);
 }
 
+static void mark_first_volume(bool had_writer)
+{
+	static struct kv_volumes all;
+
+	CHECK_OK(kv_volumes_read(k.client, &all));
+	all.of[0].had_writer = had_writer;
+	CHECK_OK(kv_volume_put(k.client, &all.of[0]));
+}
+
 static void volume_ids(void)
 {
 	const uint64_t first = (uint64_t)VOLUME_FIRST << VOLUME_SHIFT | 2;
@@ -284,6 +293,9 @@ static void volume_ids(void)
 	CHECK_ERR(kv_volume_add(k.client, none, &root), ERR_LIMIT);
 	CHECK_OK(create("later"));
 	CHECK_OK(kv_snap_drop(k.client, "holds", &m));
+	mark_first_volume(true);
+	CHECK_ERR(kv_volume_add(k.client, none, &root), ERR_LIMIT);
+	mark_first_volume(false);
 	CHECK_OK(kv_volume_add(k.client, none, &root));
 	CHECK_U64_EQ(root, first + 1);
 }

@@ -186,10 +186,10 @@ static bool circle(struct search *s)
 	for (uint32_t i = 0; i < s->reached_count; i++) {
 		struct fs_lock who = s->reached[i];
 
-		if (fs__lock_same_owner(&who, &s->c->want))
-			return true;
 		if (!lock__session_dead(s->c->fs, LOCK_SEARCH_VOLUME, who.session))
 			reach_from(s, &who);
+		if (is_among(s->reached, s->reached_count, &s->c->want))
+			return true;
 	}
 	return false;
 }

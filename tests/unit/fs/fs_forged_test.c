@@ -13,24 +13,30 @@ static fs_ino file_in_volume(struct fsx_mount *m)
 
 /* ---- locks ---- */
 
-/* The record gets @held copies of @l, and @waiting ones as waiters. Their owners rise by @step. */
-static void forge_locks(struct fsx_mount *m, fs_ino ino, struct fs_lock l, uint32_t held,
-			uint32_t waiting, uint64_t step)
+static struct fs_lock entries[FS_LOCKS_MAX];
+
+static void put_locks(struct fsx_mount *m, fs_ino ino, uint32_t held, uint32_t waiting)
 {
-	static struct fs_lock all[FS_LOCKS_MAX];
-	struct lock_table t = {1, {all, .count = held}, {all + held, .count = waiting}};
+	struct lock_table t = {1, {entries, .count = held}, {entries + held, .count = waiting}};
 	struct buf value = BUF_INIT;
 	struct fs_key k;
 
-	for (uint32_t i = 0; i < held + waiting; i++) {
-		all[i] = l;
-		all[i].owner += step * (i % held);
-		all[i].ticket = i < held ? 0 : i;
-	}
 	lock_table_encode(&value, &t);
 	fs__key_head(&k, fs__place(ino), ino, FS_KIND_LOCK);
 	fsd_put(m, &k, buf_slice(&value));
 	buf_release(&value);
+}
+
+/* The record gets @held copies of @l, and @waiting ones as waiters. Their owners rise by @step. */
+static void forge_locks(struct fsx_mount *m, fs_ino ino, struct fs_lock l, uint32_t held,
+			uint32_t waiting, uint64_t step)
+{
+	for (uint32_t i = 0; i < held + waiting; i++) {
+		entries[i] = l;
+		entries[i].owner += step * (i % held);
+		entries[i].ticket = i < held ? 0 : i;
+	}
+	put_locks(m, ino, held, waiting);
 }
 
 FSC_CASE(the_id_of_a_future_session_breaks_no_lock_outside)
@@ -63,25 +69,37 @@ static void overlapping_locks_of_one_owner_all_split(void)
 	lock_table_release(&t);
 }
 
-/* The last holder is the caller itself, so a whole search would find a cycle. */
-FSC_CASE(a_search_for_deadlocks_gives_up)
+/* The holders all wait for each other. The caller holds another range, which only @waiter wants. */
+static bool finds_deadlock(struct fsx_mount *m, fs_ino ino, uint32_t waiter)
 {
+	const uint32_t half = FS_LOCKS_MAX / 2;
 	struct fs_lock l = posix(1, EX, 0, 9);
-	struct lock_call c = {m->fs, .n = lock__node_get(m->fs, file_in_volume(m))};
-	bool found = true;
+	struct lock_call c = {m->fs, .n = lock__node_get(m->fs, ino)};
+	bool found = false;
 
 	l.session = m->fs->b.session;
 	c.want = l;
-	c.want.owner = FS_LOCKS_MAX / 2;
+	c.want.owner = half;
 	c.want.since_ns = 1;
-	forge_locks(m, c.n->ino, l, FS_LOCKS_MAX / 2, FS_LOCKS_MAX / 2, 1);
+	forge_locks(m, ino, l, half, half, 1);
+	entries[half - 1].start = entries[half + waiter].start = 20;
+	entries[half - 1].end = entries[half + waiter].end = 29;
+	put_locks(m, ino, half, half);
 	CHECK_OK(lock__turn_take(c.n, NULL));
 	CHECK_OK(lock__refresh(m->fs, c.n));
 	CHECK_OK(lock__cycle(&c, &found));
-	CHECK_FALSE(found);
 	lock__turn_give(c.n);
 	lock__node_put(m->fs, c.n);
-	forge_locks(m, fsc_ino(m, fsc_ino(m, ROOT, "vol"), "file"), l, 1, 0, 0);
+	forge_locks(m, ino, l, 1, 0, 0);
+	return found;
+}
+
+FSC_CASE(a_search_finds_a_near_deadlock_and_gives_up_on_a_far_one)
+{
+	fs_ino ino = file_in_volume(m);
+
+	CHECK_TRUE(finds_deadlock(m, ino, 0));
+	CHECK_FALSE(finds_deadlock(m, ino, FS_LOCKS_MAX / 2 - 2));
 }
 
 /* ---- orphans ---- */
@@ -157,7 +175,7 @@ FSC_CASE(a_mount_keeps_few_of_its_batches_in_memory)
 static const struct check_test tests[] = {
 	CHECK_TEST(the_id_of_a_future_session_breaks_no_lock_outside),
 	CHECK_TEST(overlapping_locks_of_one_owner_all_split),
-	CHECK_TEST(a_search_for_deadlocks_gives_up),
+	CHECK_TEST(a_search_finds_a_near_deadlock_and_gives_up_on_a_far_one),
 	CHECK_TEST(any_byte_may_say_that_an_orphan_is_asked),
 	CHECK_TEST(orphans_may_have_data_in_more_groups_than_a_transaction),
 	CHECK_TEST(a_mount_keeps_few_of_its_batches_in_memory),

@@ -177,8 +177,8 @@ int kv__claims_confirm(struct kv_client *c, uint64_t deadline_ns)
 		sent_ns = env_mono_ns(c->cfg.env);
 		err = read_claims(c, 0, session, &(uint64_t){UINT64_MAX}, note_any_wanted,
 				  &(bool){false});
-	} while (err && err != ERR_SESSION && err != ERR_INTERRUPTED && !c->closing &&
-		 (err = kv__pause(c, &backoff, deadline_ns)) == 0);
+	} while (err && err != ERR_SESSION && err != ERR_ACCESS && err != ERR_INTERRUPTED &&
+		 !c->closing && (err = kv__pause(c, &backoff, deadline_ns)) == 0);
 	if (!err && session == c->claims->session)
 		c->claims->trusted_ns = u64_max(c->claims->trusted_ns, sent_ns + CLAIM_TRUST_NS);
 	if (err == ERR_SESSION)

@@ -142,6 +142,7 @@ test_revoking_ends_its_writes_and_claims() {
 	note "a trusted mount waited $(($(now_ms) - revoked)) ms for the claim"
 	[ $(($(now_ms) - revoked)) -lt 1000 ]
 	stat -c '%n %y' "$V"/busy/* >"$T/before"
+	pass_seconds 2 # it must then confirm its session before it answers from memory
 	kill -CONT "$(pid_of tenant)"
 	until_true 20 gone "$(pid_of writer)"
 	stat -c '%n %y' "$V"/busy/* | diff "$T/before" -

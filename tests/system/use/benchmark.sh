@@ -62,7 +62,7 @@ test_watchers_has_its_rows() {
 	left_nothing
 }
 test_confined_has_its_rows() {
-	CONFINED_PAIRS=4 bench confined
+	CONFINED_ROUNDS=2 CONFINED_PAIRS=4 bench confined
 	[ "$(grep -cE '^(rw|cache=close|cache=fsync) +(create 4K|read 1M) +[0-9.]+ \(' "$T/out/confined.txt")" = 6 ]
 	left_nothing
 }

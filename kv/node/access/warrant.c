@@ -214,7 +214,9 @@ int kv_warrant_of(const struct kv_access *a, struct kv_identity who, uint32_t gr
 		err = ERR_BUSY;			   /* this node may lag */
 	if (!err)
 		err = check_command(&h);
-	*out = kv_identity_is_trusted(who) ? (struct kv_warrant){.id = h.warrant.id} : h.warrant;
+	*out = h.warrant;
+	if (kv_identity_is_trusted(who))
+		*out = (struct kv_warrant){.id = h.warrant.id};
 	out->foreign = err && out->id && check_owner(&h, out->id) != 0;
 	return err;
 }

@@ -100,6 +100,7 @@ void cell_stats_get(struct cell_store *s, struct cell_stats *out)
 	out->logged = s->cells[CELL_LOGGED] - s->reserved;
 	out->frozen = s->cells[CELL_FREE] - s->free;
 	out->free = cell__usable(s) + s->punching;
+	out->punching = s->punching;
 	cell__unlock(s);
 }
 

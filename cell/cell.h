@@ -71,6 +71,7 @@ struct cell_stats {	  /* in cells; the first five add up to all that the files h
 	uint64_t logged;  /* only the log, or an entry in memory, needs them */
 	uint64_t frozen;  /* protected, or in doubt */
 	uint64_t free;
+	uint64_t punching;  /* of the free ones; the disk may have their space back already */
 	uint64_t unflushed; /* dropped after the last finished flush began */
 	uint64_t unsynced;  /* put after the last finished sync began */
 	uint64_t files;

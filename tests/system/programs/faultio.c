@@ -10,7 +10,7 @@
  *
  *   ACTION      fail=EIO|ENOSPC   the call fails; nothing is written
  *               tear=EIO          the first half is written, then as fail
- *               delay=MS          the call takes so much longer
+ *               delay=MS          the call takes so much longer; fallocate(2) has its effect first
  *               drop              the call does nothing and says that all went well
  *   OPERATIONS  comma-separated: write (pwrite, writev ... too), sync (fsync, fdatasync, and writes
  *               to descriptors that are O_DSYNC), allocate, truncate, preadv
@@ -396,7 +396,12 @@ int fallocate(int fd, int mode, off_t at, off_t len)
 	struct rule r = judge(fd, OP_ALLOCATE);
 	ssize_t rc = 0;
 
-	return is_over(&r, 0, &rc) ? (int)rc : real_fallocate(fd, mode, at, len);
+	if (r.action != DELAY)
+		return is_over(&r, 0, &rc) ? (int)rc : real_fallocate(fd, mode, at, len);
+	rc = real_fallocate(fd, mode, at, len);
+	if (rc == 0)
+		wait_ms(r.delay_ms);
+	return (int)rc;
 }
 
 int fallocate64(int fd, int mode, off64_t at, off64_t len);

@@ -6,6 +6,7 @@
 #define BUDGET_PART 16u /* of the free space */
 #define AMPLE	    64u /* segments */
 #define LEFT_PART   4	/* of a segment: the balance that a member's transfer leaves */
+#define OVER_PART   2	/* of a segment: what a learner may take of the margin */
 #define SHRUNK_PART 4u	/* of a group; a smaller difference may be an error of the estimates */
 #define DATA_SHORT  256u /* segments on the first of two disks */
 #define KEPT_PART   8u	 /* of that disk's size */
@@ -138,11 +139,14 @@ static bool fits_two_disks(const struct space_ledger *s, bool learner, bool begi
 
 	if (!begins)
 		return data >= (int64_t)bytes && blocks >= 0;
-	return data >= 0 && blocks >= (int64_t)bytes && (!learner || s->blocks.writable >= bytes);
+	if (learner)
+		blocks = s->blocks.balance - segments(s, SPACE_MARGIN) - (int64_t)s->prepared +
+			 segments(s, 1) / OVER_PART;
+	return data >= 0 && blocks >= (int64_t)bytes;
 }
 
-/* A learner takes only what writers could. A member may use the margin, for its old state goes
- * then. */
+/* A learner takes little more than writers could: no two equal disks need quite the same space for
+ * a full store. A member may use the whole margin, for its old state goes then. */
 bool space_fits(const struct space_ledger *s, bool learner, bool begins, uint64_t bytes)
 {
 	int64_t least = learner ? segments(s, SPACE_RECOVERED) : segments(s, 1) / LEFT_PART;
@@ -151,7 +155,7 @@ bool space_fits(const struct space_ledger *s, bool learner, bool begins, uint64_
 		return true;
 	if (s->blocks.counts && learner) /* a member's blocks may also go to the engine */
 		return false;
-	return learner && begins ? s->surplus >= (int64_t)bytes
+	return learner && begins ? s->surplus + segments(s, 1) / OVER_PART >= (int64_t)bytes
 				 : s->balance - least >= (int64_t)(bytes + s->fetching);
 }
 

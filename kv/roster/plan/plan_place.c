@@ -77,13 +77,15 @@ static bool has_free(const struct plan *p, const struct plan_group *g, const str
 	return !n->full && n->room - n->kept >= bytes && !reports(p, g, n, KV_HOLDS_NO_ROOM);
 }
 
-/* After a copy that did not fit, a node still reports the bytes that the estimate lacked. */
+/* After a copy that did not fit, a node still reports the bytes that the estimate lacked. The last
+ * group of a full store may lack a little on an equal disk, and a learner takes that from its margin. */
 bool plan__has_bare_room(const struct plan *p, const struct plan_group *g, const struct plan_node *n)
 {
 	const struct kv_report *r = p->survey->of[n->id];
 	double excess = r ? (double)kv_report_group(r, g->id)->to_copy : 0;
+	double may_lack = r && r->account.known ? n->doubt / 2 : 0;
 
-	return has_free(p, g, n, (double)g->bytes + excess);
+	return has_free(p, g, n, (double)g->bytes + excess - may_lack);
 }
 
 bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const struct plan_node *n,

@@ -295,6 +295,16 @@ static void equal_disks_take_the_copies_of_a_single_node(void)
 	CHECK_INT_EQ(pw.roster.groups[1].members.count, 3);
 }
 
+static void the_last_group_of_a_full_store_may_lack_a_little(void)
+{
+	for (uint64_t lack = 7; lack <= 9; lack += 2) { /* MiB */
+		begin(3, 1, 1000 * MIB, 1000 * MIB);
+		join_with((1000 - lack) * MIB);
+		pw_lose(3, KV_NODE_REPLACED);
+		CHECK_INT_EQ(kv_plan_count_unfit(&pw.roster, &pw.survey, 3, NULL), lack == 9);
+	}
+}
+
 static void only_a_missing_copy_needs_no_margin(void)
 {
 	begin(3, 1, 1000 * MIB, 900 * MIB);
@@ -649,6 +659,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_repair_avoids_a_disk_that_would_fill_first),
 	CHECK_TEST(an_equal_disk_replaces_a_dead_one),
 	CHECK_TEST(equal_disks_take_the_copies_of_a_single_node),
+	CHECK_TEST(the_last_group_of_a_full_store_may_lack_a_little),
 	CHECK_TEST(only_a_missing_copy_needs_no_margin),
 	CHECK_TEST(a_tight_repair_takes_the_most_free_space),
 	CHECK_TEST(a_copy_that_did_not_fit_waits_for_a_change),

@@ -108,7 +108,7 @@ static void entries_and_states_fit_to_the_byte(void)
 	for (uint64_t over = 0; over <= 1; over++) {
 		CHECK_INT_EQ(space_takes(&ledger, 1890 + over, false), !over);
 		CHECK_INT_EQ(space_takes(&ledger, 2200 + over, true), !over);
-		CHECK_INT_EQ(space_fits(&ledger, true, true, 1370 + over), !over);
+		CHECK_INT_EQ(space_fits(&ledger, true, true, 1420 + over), !over);
 		CHECK_INT_EQ(space_fits(&ledger, false, true, 1955 + over), !over);
 		CHECK_INT_EQ(space_fits_on_loan(&ledger, 2180 + over), !over);
 	}
@@ -188,7 +188,7 @@ static void a_state_may_be_larger_than_the_first_disk(void)
 	const struct space_block_figures large = {.share = 90000, .data_total = 800, .fetching = 40000};
 
 	(void)look_at_two(700, large);
-	CHECK_TRUE(space_fits(&ledger, true, true, 49700) && !space_fits(&ledger, true, true, 49701));
+	CHECK_TRUE(space_fits(&ledger, true, true, 49750) && !space_fits(&ledger, true, true, 49751));
 	CHECK_TRUE(space_fits(&ledger, false, true, 49900) && !space_fits(&ledger, false, true, 49901));
 	CHECK_TRUE(space_fits(&ledger, false, false, 500) && !space_fits(&ledger, false, false, 501));
 	(void)look_at_two(699, large);

@@ -54,6 +54,7 @@ enum kv_level_source {
 	X(LOST_BLOCKS, 7, MARK, "giving up unreadable blocks", true)                               \
 	X(EARLY_RECORDS, 7, MARK, "faster large writes to slow disks", false)                      \
 	X(TENANTS, 7, MARK, "confined mounts", true)                                               \
+	X(TIGHT_COPIES, 8, PROGRAM, "a copy that takes from the margin", false)                    \
 	X(NEAR_STRIPES, 8, MARK, "version 3 of the file system", false)                            \
 	X(WRITERS, 8, MARK, "a confined mount that writes", false)
 

@@ -83,9 +83,9 @@ bool plan__has_bare_room(const struct plan *p, const struct plan_group *g, const
 {
 	const struct kv_report *r = p->survey->of[n->id];
 	double excess = r ? (double)kv_report_group(r, g->id)->to_copy : 0;
-	double may_lack = r && r->account.known ? n->doubt / 2 : 0;
+	bool may_lack = r && r->account.known && kv_has(r->level, KV_FEATURE_TIGHT_COPIES);
 
-	return has_free(p, g, n, (double)g->bytes + excess - may_lack);
+	return has_free(p, g, n, (double)g->bytes + excess - (may_lack ? n->doubt / 2 : 0));
 }
 
 bool plan__has_room_for(const struct plan *p, const struct plan_group *g, const struct plan_node *n,

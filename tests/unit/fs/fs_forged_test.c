@@ -118,6 +118,8 @@ FSC_CASE(any_byte_may_say_that_an_orphan_is_asked)
 	pass(10 * NS_PER_S);
 	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_HOLD), 0);
 	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_REAP), 0);
+	if (fsx_count(m->x, FS_KIND_REAP) > 0) /* or the failed case would never end */
+		fsd_rec(m, &g)->value.data[FS_F_ASKED.offset] = 1;
 }
 
 static void reap_scattered(void *mount)

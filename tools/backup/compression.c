@@ -81,6 +81,12 @@ void compression__free(struct compression *c)
 	mem_free(c);
 }
 
+/* A locator names its own offset, so one in a backup that lies in this backup does not count. */
+static bool is_locator(const uint8_t *p, uint64_t at)
+{
+	return be64_get(p + AT_PACKED) == at && be32_get(p + AT_CRC) == crc32c(0, p, AT_CRC);
+}
+
 /* ---- writing ---- */
 
 static la_ssize_t on_packed(struct archive *a, void *ctx, const void *data, size_t len)
@@ -123,6 +129,48 @@ int compression__begin(const char *method, struct compression **out, struct msg 
 	return err;
 }
 
+/* The fewest blank locators that must precede the frame, so that none of its bytes pass for a locator.
+ * Each false one rules out one count, and a frame has fewer of them than `counts`. */
+static size_t blanks_needed(const struct compression *c, size_t frame_len)
+{
+	const uint8_t *from = c->packed.data, *end = from + c->packed.len;
+	size_t counts = frame_len + 1, count = 0;
+	bool *ruled_out = NULL;
+
+	for (const uint8_t *p = from;
+	     (p = memmem(p, (size_t)(end - p), c->method->locator, AT_PACKED)) && p < from + frame_len;
+	     p++) {
+		uint64_t at = c->packed_at + (size_t)(p - from);
+		uint64_t blanks = (be64_get(p + AT_PACKED) - at) / LOCATOR_SIZE;
+
+		if (blanks >= counts || !is_locator(p, at + blanks * LOCATOR_SIZE))
+			continue;
+		if (!ruled_out)
+			ruled_out = mem_must_alloc(counts * sizeof(*ruled_out));
+		ruled_out[blanks] = true;
+	}
+	while (ruled_out && ruled_out[count])
+		count++;
+	mem_free(ruled_out);
+	return count;
+}
+
+/* A frame holds incompressible bytes as they are, so a file's owner could plant a locator in it. */
+static void avoid_false_locators(struct compression *c)
+{
+	struct buf *b = &c->packed;
+	size_t len = b->len, padding;
+
+	buf_add(b, c->method->locator, LOCATOR_SIZE); /* a false one may reach into the true one */
+	buf_must(b);
+	padding = blanks_needed(c, len) * LOCATOR_SIZE;
+	buf_resize(b, len + padding);
+	buf_must(b);
+	memmove(b->data + padding, b->data, len);
+	for (size_t at = 0; at < padding; at += LOCATOR_SIZE)
+		memcpy(b->data + at, c->method->locator, LOCATOR_SIZE);
+}
+
 static void add_locator(struct compression *c)
 {
 	uint8_t l[LOCATOR_SIZE];
@@ -148,6 +196,7 @@ bool compression__pack(struct compression *c, struct buf *data)
 	c->free(c->archive);
 	c->archive = NULL;
 	c->plain_at += plain.len;
+	avoid_false_locators(c);
 	add_locator(c);
 	*data = c->packed;
 	c->packed = plain;
@@ -156,12 +205,6 @@ bool compression__pack(struct compression *c, struct buf *data)
 }
 
 /* ---- reading ---- */
-
-/* A locator names its own offset, so one in a backup that lies in this backup does not count. */
-static bool is_locator(const uint8_t *p, uint64_t at)
-{
-	return be64_get(p + AT_PACKED) == at && be32_get(p + AT_CRC) == crc32c(0, p, AT_CRC);
-}
 
 static bool ends_with_locator(int fd, uint8_t *out)
 {

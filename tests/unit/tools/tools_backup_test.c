@@ -3,6 +3,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/bytes.h"
+#include "base/crc32c.h"
 #include "base/u64.h"
 #include "tests/lib/tree_case.h"
 #include "tools/backup/backup_internal.h"
@@ -485,6 +487,51 @@ static void decompression_goes_on_behind_damage(void)
 	damage_each_byte("zstd");
 }
 
+static void pack_alone(const char *method, const struct buf *plain, struct buf *out)
+{
+	struct compression *c;
+
+	CHECK_OK(compression__begin(method, &c, &why));
+	CHECK_OK(buf_set(out, buf_slice(plain)));
+	CHECK_TRUE(compression__pack(c, out));
+	compression__free(c);
+}
+
+/* Random bytes stay as they are in a frame. The second locator expects a frame that has been moved. */
+static void plant_locators(const char *method)
+{
+	struct buf plain = BUF_INIT, packed = BUF_INIT;
+	int fd = memfd_create("packed", 0);
+	unsigned seed = 1;
+
+	while (plain.len < 100000)
+		buf_add_u8(&plain, (uint8_t)rand_r(&seed));
+	pack_alone(method, &plain, &packed);
+	for (size_t i = 0; i < 2; i++) {
+		uint8_t *l = plain.data + 1000 + i * 60000;
+		const uint8_t *stored = memmem(packed.data, packed.len, l, 46);
+
+		CHECK_TRUE(stored != NULL);
+		memcpy(l, packed.data + packed.len - 46, 16);
+		be64_put(l + 16, (uint64_t)(stored - packed.data) + i * 46);
+		be32_put(l + 32, crc32c(0, l, 32));
+	}
+	pack_alone(method, &plain, &packed);
+	CHECK_TRUE(memmem(packed.data, packed.len, plain.data + 1000, 46) != NULL);
+	CHECK_OK(to_file(&fd, buf_slice(&packed), NULL));
+	CHECK_TRUE(unpacks_intact(fd, &packed));
+	CHECK_SLICE_EQ(buf_slice(&packed), buf_slice(&plain));
+	buf_release(&plain);
+	buf_release(&packed);
+	close(fd);
+}
+
+static void a_file_does_not_pass_for_a_locator(void)
+{
+	plant_locators("gzip");
+	plant_locators("zstd");
+}
+
 /* The first frame is damaged, so a reader that decompresses more than it must is noticed. */
 static void read_at_random(const char *method)
 {
@@ -757,6 +804,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_file_comes_back_without_its_excess_of_attributes),
 	CHECK_TEST(a_failed_request_is_no_omission),
 	CHECK_TEST(decompression_goes_on_behind_damage),
+	CHECK_TEST(a_file_does_not_pass_for_a_locator),
 	CHECK_TEST(a_reader_seeks_by_the_locators),
 	CHECK_TEST(a_restore_notices_damage_that_follows_its_check),
 	CHECK_TEST(a_layer_has_only_the_changed_blocks),

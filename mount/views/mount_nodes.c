@@ -13,6 +13,7 @@ _Static_assert(offsetof(struct mount_node, known) == 0, "mount__inode_settle fre
 #define IN_SLOT	  ((1ull << NODE_SLOT_SHIFT) - 1)
 #define SLOT_STEP 2371u /* a prime; with 1, a displaced snapshot would displace all later ones */
 #define SPREAD	  0x9e3779b1u
+#define GOLDEN_RATIO 0x9e3779b97f4a7c15u
 
 /* ---- slots and handles ---- */
 
@@ -69,13 +70,46 @@ static uint64_t pack(fs_ino ino)
 	return ino >> FS_NUMBER_BITS << VOLUME_SHIFT | (ino & FS_SHORT_MASK);
 }
 
-/* A tenant can give its inode the place and counter of one in another volume. */
+/* The entry of v->firsts for the inodes that pack() maps to @packed. It is 0 if none was seen. */
+static fs_ino *first_of(const struct mount_view *v, uint64_t packed)
+{
+	size_t at = (packed * GOLDEN_RATIO >> 32) % v->firsts_count;
+
+	while (v->firsts[at] && pack(v->firsts[at]) != packed)
+		at = (at + 1) % v->firsts_count;
+	return &v->firsts[at];
+}
+
+static void note_seen(struct mount_view *v, fs_ino ino)
+{
+	size_t from = v->seen.len;
+
+	buf_add(&v->seen, &ino, sizeof(ino));
+	buf_must(&v->seen);
+	if (v->firsts_count < 2 * v->seen.len / sizeof(ino)) {
+		mem_free(v->firsts);
+		v->firsts_count = 4 * v->seen.len / sizeof(ino);
+		v->firsts = mem_must_alloc(v->firsts_count * sizeof(ino));
+		from = 0;
+	}
+	for (size_t at = from; at < v->seen.len; at += sizeof(ino)) {
+		fs_ino *first;
+
+		memcpy(&ino, v->seen.data + at, sizeof(ino));
+		first = first_of(v, pack(ino));
+		if (!*first)
+			*first = ino;
+	}
+}
+
+/* A tenant can give its inode the place and counter of one in another volume. A transaction can
+ * write, so there an id stays with its first inode, even after the kernel has forgotten it. */
 static uint64_t new_id(const struct mount_view *v, fs_ino ino)
 {
 	struct mount_views *all = v->mount->views;
 	uint64_t id = v->slot && pack(ino) ? NODE_OF_SLOT(v->slot - all->slots) + pack(ino) : 0;
 
-	if (id && !mount__node_find(v->mount, id))
+	if (id && (v->snapshot ? !mount__node_find(v->mount, id) : *first_of(v, pack(ino)) == ino))
 		return id;
 	v->mount->state->head->last_node = ++all->last_node;
 	return NODE_COUNTED + all->last_node;
@@ -92,17 +126,7 @@ struct mount_view *mount__node_recall(struct mount *mt, uint64_t id, fs_ino *ino
 		*ino = (id & IN_SLOT) >> VOLUME_SHIFT << FS_NUMBER_BITS | (id & FS_SHORT_MASK);
 		return v;
 	}
-	*ino = 0;
-	for (size_t at = 0; at < v->seen.len; at += sizeof(*ino)) {
-		fs_ino seen;
-
-		memcpy(&seen, v->seen.data + at, sizeof(seen));
-		if (pack(seen) != (id & IN_SLOT))
-			continue;
-		if (*ino && *ino != seen)
-			return NULL; /* the handle may mean either */
-		*ino = seen;
-	}
+	*ino = v->firsts ? *first_of(v, id & IN_SLOT) : 0;
 	return *ino ? v : NULL;
 }
 
@@ -147,10 +171,9 @@ static struct mount_inode *find_or_add(struct mount_view *v, fs_ino ino)
 	struct mount_node *n = mount__node_of(v, ino);
 
 	if (!n) {
-		n = add(v, new_id(v, ino), ino);
 		if (!v->snapshot)
-			buf_add(&v->seen, &n->ino, sizeof(n->ino));
-		buf_must(&v->seen);
+			note_seen(v, ino);
+		n = add(v, new_id(v, ino), ino);
 	}
 	return &n->known;
 }
@@ -203,6 +226,9 @@ void mount__nodes_drop(struct mount_view *v, struct buf *ids)
 	if (v->slot)
 		v->slot->view = NULL;
 	v->slot = NULL;
+	mem_free(v->firsts);
+	v->firsts = NULL;
+	v->firsts_count = 0;
 }
 
 /* ---- upgrades ---- */

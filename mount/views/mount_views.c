@@ -40,7 +40,8 @@ static struct fs_view_stats stats_of(const struct mount_view *v)
 
 uint64_t mount__view_bytes(const struct mount_view *v)
 {
-	return stats_of(v).bytes + v->seen.len + v->unnamed.len;
+	return stats_of(v).bytes + v->seen.len + v->firsts_count * sizeof(*v->firsts) +
+	       v->unnamed.len;
 }
 
 int mount__view_doomed(const struct mount_view *v)

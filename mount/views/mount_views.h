@@ -78,6 +78,8 @@ struct mount_view {
 	struct mount_slot *slot;  /* NULL: none was free */
 	struct mount_node *nodes; /* by inode number */
 	struct buf seen;	  /* the number of each inode that the kernel was given */
+	fs_ino *firsts;		  /* a hash table: the inode in `seen` that each node id stands for */
+	size_t firsts_count;	  /* of its entries; at most half are in use */
 	struct buf unnamed;	  /* with -o entry_timeout: parent and name of removed entries */
 	uint64_t bytes_checked;	  /* its memory when its user's was last added up */
 	LIST_HEAD(, mount_view_use) uses;

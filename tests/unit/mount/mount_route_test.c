@@ -124,7 +124,38 @@ static void equal_counters_of_two_volumes_get_two_ids(void)
 	CHECK_INT_EQ(route(id, other, "y"), 0);
 	CHECK_TRUE(sent.head.nodeid == 7 && sent.in.newdir == forged);
 	mount__node_back(&mt, id, 1);
-	CHECK_TRUE(!mount__node_recall(&mt, id, &ino));
+	CHECK_TRUE(mount__node_recall(&mt, id, &ino) == &a && ino == 7);
+}
+
+/* Else a program would write into the tenant's file through the handle of its own. */
+static void a_forgotten_id_goes_to_no_other_inode(void)
+{
+	const fs_ino volume = (fs_ino)VOLUME_FIRST << VOLUME_SHIFT;
+	uint64_t ids[300];
+	fs_ino ino;
+
+	mount__slot_take(&a);
+	for (unsigned i = 0; i < 300; i++) {
+		ids[i] = give(&a, 7 + i);
+		mount__node_back(&mt, ids[i], 1);
+	}
+	for (unsigned i = 0; i < 300; i++)
+		CHECK_TRUE(give(&a, volume | (7 + i)) > NODE_COUNTED);
+	for (unsigned i = 0; i < 300; i++) {
+		CHECK_TRUE(mount__node_recall(&mt, ids[i], &ino) == &a && ino == 7 + i);
+		CHECK_U64_EQ(give(&a, 7 + i), ids[i]);
+	}
+}
+
+static void equal_counters_in_a_snapshot_get_two_ids(void)
+{
+	struct mount_snapshot snapshot = {0};
+
+	a.snapshot = &snapshot;
+	mount__slot_take(&a);
+	CHECK_TRUE(give(&a, 7) < NODE_COUNTED);
+	CHECK_TRUE(give(&a, (fs_ino)VOLUME_FIRST << VOLUME_SHIFT | 7) > NODE_COUNTED);
+	a.snapshot = NULL;
 }
 
 /* Else the RELEASE of a file of the ended view would reach the next view. */
@@ -196,6 +227,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_counted_id_is_never_reused),
 	CHECK_TEST_WITH(setup, teardown, a_forgotten_id_finds_its_inode),
 	CHECK_TEST_WITH(setup, teardown, equal_counters_of_two_volumes_get_two_ids),
+	CHECK_TEST_WITH(setup, teardown, a_forgotten_id_goes_to_no_other_inode),
+	CHECK_TEST_WITH(setup, teardown, equal_counters_in_a_snapshot_get_two_ids),
 	CHECK_TEST_WITH(setup, teardown, a_slot_waits_for_the_last_forget),
 	CHECK_TEST_WITH(setup, teardown, an_ended_view_is_stale),
 	CHECK_TEST_WITH(setup, teardown, an_unknown_opcode_gets_enosys),

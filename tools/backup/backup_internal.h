@@ -158,7 +158,7 @@ void compression__free(struct compression *c); /* takes NULL */
 
 /* If the regular file f->fd is compressed, sets f->compression and f->frames, also on failure. */
 int compression__open(struct backup_file *f, struct msg *m);
-/* Without locators, only reads in order are fast. */
+/* Call it before the first read of a whole archive. Without locators, only reads in order are fast. */
 bool compression__can_seek(struct compression *c);
 uint64_t compression__size(struct compression *c); /* in plain bytes */
 /* Like pread on the plain bytes. Those that damage has destroyed read as zeros. */

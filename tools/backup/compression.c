@@ -13,6 +13,9 @@
 #define READ_SIZE   65536u
 #define WINDOW_SIZE (4ull * BACKUP_CHUNK) /* holds a whole frame, unless that has a huge header */
 
+#define ZSTD_MAGIC     0xfd2fb528u
+#define ZSTD_SKIPPABLE 0x184d2a50u /* the lowest four bits are free */
+
 #define LOCATOR_SIZE 46u
 enum { AT_PACKED = 16, AT_PLAIN = 24, AT_CRC = 32, AT_REST = 36 }; /* offsets in a locator */
 
@@ -48,6 +51,7 @@ struct compression {
 	/* reading */
 	int fd;
 	uint64_t size;
+	bool has_locators; /* otherwise, bytes that pass for one belong to a file */
 	bool needs_primer, in_frame, damaged;
 	const uint8_t *locator; /* in `packed`, once the frame has ended with one */
 	struct buf window;	/* plain bytes; those between its end and plain_at are lost */
@@ -224,10 +228,8 @@ static const struct method *method_of(int fd)
 		return NULL; /* a plain archive begins with a name, which may look like anything */
 	if (memcmp(head, "\x1f\x8b", 2) == 0)
 		return gzip;
-	/* pzstd begins with a frame that readers skip. */
-	return memcmp(head, "\x28\xb5\x2f\xfd", 4) == 0 || memcmp(head, "\x50\x2a\x4d\x18", 4) == 0
-		       ? zstd
-		       : NULL;
+	/* The output of pzstd, and a moved frame, begin with a frame that readers skip. */
+	return le32_get(head) == ZSTD_MAGIC || le32_get(head) >> 4 == ZSTD_SKIPPABLE >> 4 ? zstd : NULL;
 }
 
 int compression__open(struct backup_file *f, struct msg *m)
@@ -244,6 +246,7 @@ int compression__open(struct backup_file *f, struct msg *m)
 	c->size = (uint64_t)lseek(f->fd, 0, SEEK_END);
 	buf_add_zeros(&c->packed, READ_SIZE + LOCATOR_SIZE);
 	buf_must(&c->packed);
+	c->has_locators = ends_with_locator(c->fd, c->packed.data);
 	return load(c, m);
 }
 
@@ -251,7 +254,7 @@ int compression__open(struct backup_file *f, struct msg *m)
 static la_ssize_t on_read(struct archive *a, void *ctx, const void **data)
 {
 	struct compression *c = ctx;
-	uint8_t *from = c->packed.data, *p = from;
+	uint8_t *from = c->packed.data, *p;
 	ssize_t n;
 
 	(void)a;
@@ -269,6 +272,7 @@ static la_ssize_t on_read(struct archive *a, void *ctx, const void **data)
 		c->damaged = true;
 		return -1;
 	}
+	p = c->has_locators ? from : from + n;
 	while ((p = memmem(p, (size_t)(from + n - p), c->method->locator, AT_PACKED)) &&
 	       (from + n - p < LOCATOR_SIZE || !is_locator(p, c->packed_at + (size_t)(p - from))))
 		p++;
@@ -368,14 +372,35 @@ static void seek(struct compression *c, uint64_t at, uint64_t high)
 	c->in_frame = false;
 }
 
+/* Decompresses the file up to its first locator, or else to its end. */
+static bool begins_intact(struct compression *c)
+{
+	bool intact;
+
+	seek(c, 0, 0);
+	while (advance(c) && c->in_frame)
+		continue;
+	intact = !c->damaged;
+	c->damaged = false;
+	return intact;
+}
+
+/* A file without a last locator is cut short, or another program has compressed it. In that case, a
+ * locator is a file's: it cuts a frame off, and the whole decompresses well without it. */
 bool compression__can_seek(struct compression *c)
 {
-	bool found;
-
+	if (c->has_locators)
+		return true;
+	c->has_locators = true;
 	seek(c, UINT64_MAX, u64_min(c->size, 4 * WINDOW_SIZE));
-	found = c->packed_at > 0;
+	if (c->packed_at == 0) {
+		c->has_locators = false;
+	} else if (!begins_intact(c)) {
+		c->has_locators = false;
+		c->has_locators = !begins_intact(c);
+	}
 	seek(c, 0, 0);
-	return found || ends_with_locator(c->fd, c->packed.data);
+	return c->has_locators;
 }
 
 uint64_t compression__size(struct compression *c)

@@ -1,4 +1,6 @@
 /* The frames and locators of compressed archives. */
+#include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -6,6 +8,7 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "tests/lib/check.h"
+#include "tools/backup/archive_files.h"
 #include "tools/backup/backup_internal.h"
 
 static struct msg why;
@@ -75,39 +78,115 @@ static void pack_alone(const char *method, const struct buf *plain, struct buf *
 	compression__free(c);
 }
 
-/* Random bytes stay as they are in a frame. The second locator expects a frame that has been moved. */
-static void plant_locators(const char *method)
+static void forge(uint8_t *l, const uint8_t *model, uint64_t at)
 {
-	struct buf plain = BUF_INIT, packed = BUF_INIT;
-	int fd = memfd_create("packed", 0);
-	unsigned seed = 1;
-
-	while (plain.len < 100000)
-		buf_add_u8(&plain, (uint8_t)rand_r(&seed));
-	pack_alone(method, &plain, &packed);
-	for (size_t i = 0; i < 2; i++) {
-		uint8_t *l = plain.data + 1000 + i * 60000;
-		const uint8_t *stored = memmem(packed.data, packed.len, l, 46);
-
-		CHECK_TRUE(stored != NULL);
-		memcpy(l, packed.data + packed.len - 46, 16);
-		be64_put(l + 16, (uint64_t)(stored - packed.data) + i * 46);
-		be32_put(l + 32, crc32c(0, l, 32));
-	}
-	pack_alone(method, &plain, &packed);
-	CHECK_TRUE(memmem(packed.data, packed.len, plain.data + 1000, 46) != NULL);
-	append(fd, &packed);
-	CHECK_TRUE(unpacks_intact(fd, &packed));
-	CHECK_SLICE_EQ(buf_slice(&packed), buf_slice(&plain));
-	buf_release(&plain);
-	buf_release(&packed);
-	close(fd);
+	memcpy(l, model, 16);
+	be64_put(l + 16, at);
+	be32_put(l + 32, crc32c(0, l, 32));
 }
 
+/* Random bytes stay as they are in a frame. The second locator expects a frame that has been moved. */
+static void plant_locators(const char *method, struct buf *plain, struct buf *packed)
+{
+	unsigned seed = 1;
+
+	buf_reset(plain);
+	while (plain->len < 200000)
+		buf_add_u8(plain, (uint8_t)rand_r(&seed));
+	memcpy(plain->data + 257, "ustar", 6);
+	pack_alone(method, plain, packed);
+	for (size_t i = 0; i < 2; i++) {
+		uint8_t *l = plain->data + 1000 + i * 60000;
+		const uint8_t *stored = memmem(packed->data, packed->len, l, 46);
+
+		CHECK_TRUE(stored != NULL);
+		forge(l, packed->data + packed->len - 46, (uint64_t)(stored - packed->data) + i * 46);
+	}
+	pack_alone(method, plain, packed);
+	CHECK_TRUE(memmem(packed->data, packed->len, plain->data + 1000, 46) != NULL);
+}
+
+/* Reads @input as `restore` does, from a file or a pipe. Returns whether it could seek in the frames. */
+static bool check_input(struct slice input, bool piped, const struct buf *plain)
+{
+	int fds[2] = {-1, -1};
+	struct backup_file f;
+	struct buf b = BUF_INIT;
+	char path[32];
+	bool seeks;
+
+	if (piped)
+		CHECK_TRUE(pipe(fds) == 0 && fcntl(fds[1], F_SETPIPE_SZ, 1 << 20) > 0);
+	else
+		fds[1] = dup(fds[0] = memfd_create("input", 0));
+	CHECK_INT_EQ(write(fds[1], input.p, input.len), input.len);
+	close(fds[1]);
+	snprintf(path, sizeof(path), "/dev/fd/%d", fds[0]);
+	CHECK_OK(archive_input_open(path, false, &f, &why));
+	CHECK_OK(backup__read(&f, 0, plain->len, &b, &why));
+	CHECK_SLICE_EQ(buf_slice(&b), buf_slice(plain));
+	CHECK_TRUE(f.state != BACKUP_DAMAGED && !compression__met_damage(f.frames));
+	seeks = f.frames != NULL;
+	archive_input_close(&f);
+	buf_release(&b);
+	close(fds[0]);
+	return seeks;
+}
+
+/* Without the blanks before it and the locator behind it, a frame is what gzip or zstd would write. */
 static void a_file_does_not_pass_for_a_locator(void)
 {
-	plant_locators("gzip");
-	plant_locators("zstd");
+	struct buf plain = BUF_INIT, packed = BUF_INIT;
+
+	for (int i = 0; i < 4; i++) {
+		plant_locators(i % 2 ? "gzip" : "zstd", &plain, &packed);
+		CHECK_TRUE(check_input(buf_slice(&packed), i >= 2, &plain));
+		check_input(slice_of(packed.data, packed.len - 46), i >= 2, &plain);
+		CHECK_TRUE(!check_input(slice_of(packed.data + 92, packed.len - 138), i >= 2, &plain));
+	}
+	buf_release(&plain);
+	buf_release(&packed);
+}
+
+/* The reader checks the first piece of its temporary copy, which ends within a file. */
+static void a_file_does_not_pass_for_the_end(void)
+{
+	struct buf plain = BUF_INIT, packed = BUF_INIT;
+
+	buf_add_zeros(&plain, 2 * (size_t)BACKUP_CHUNK);
+	memcpy(plain.data + 257, "ustar", 6);
+	pack_alone("zstd", &plain, &packed);
+	forge(plain.data + BACKUP_CHUNK - 46, packed.data + packed.len - 46, BACKUP_CHUNK - 46);
+	pack_alone("zstd", &plain, &packed);
+	check_input(slice_of(packed.data, packed.len - 46), false, &plain);
+	buf_release(&plain);
+	buf_release(&packed);
+}
+
+static void an_archive_that_is_cut_short_keeps_its_locators(void)
+{
+	struct backup_file f = {.name = "it", .fd = memfd_create("packed", 0)};
+	struct buf b = BUF_INIT;
+	struct compression *c;
+
+	CHECK_OK(compression__begin("zstd", &c, &why));
+	for (int frame = 0; frame < 3; frame++) {
+		CHECK_OK(buf_set(&b, slice_str("frame")));
+		CHECK_TRUE(compression__pack(c, &b));
+		b.len -= frame == 2;
+		append(f.fd, &b);
+	}
+	for (int damaged = 0; damaged < 2; damaged++) {
+		CHECK_OK(compression__open(&f, &why));
+		CHECK_TRUE(compression__can_seek(f.frames));
+		CHECK_OK(backup__read(&f, 5, 5, &b, &why));
+		CHECK_SLICE_EQ(buf_slice(&b), slice_str("frame"));
+		compression__free(f.frames);
+		CHECK_INT_EQ(pwrite(f.fd, "damage", 6, 4), 6);
+	}
+	compression__free(c);
+	buf_release(&b);
+	close(f.fd);
 }
 
 /* The first frame is damaged, so a reader that decompresses more than it must is noticed. */
@@ -158,6 +237,8 @@ static void a_reader_seeks_by_the_locators(void)
 static const struct check_test tests[] = {
 	CHECK_TEST(decompression_goes_on_behind_damage),
 	CHECK_TEST(a_file_does_not_pass_for_a_locator),
+	CHECK_TEST(a_file_does_not_pass_for_the_end),
+	CHECK_TEST(an_archive_that_is_cut_short_keeps_its_locators),
 	CHECK_TEST(a_reader_seeks_by_the_locators),
 };
 CHECK_MAIN(tests)

@@ -4,6 +4,7 @@
 
 #include "fs/tree/fs_tree.h"
 #include "kv/layout.h"
+#include "kv/volumes.h"
 
 #define BACKUP_MANIFEST ".paxfs-manifest" /* the name of the last member */
 #define BACKUP_MARKER	 ".paxfs-restore-" /* begins the name of each marker */
@@ -122,6 +123,7 @@ struct backup_job {
 	const struct backup_file *base;
 	/* The store has a witness of this snapshot, and of the base's (README.md, "Witnesses"). */
 	bool witnessed, base_witnessed;
+	const struct kv_volumes *volumes; /* the catalog, read after the snapshot; or NULL */
 	int scratch; /* an empty file for the manifest; borrowed */
 	/* May block. No bytes announce a copy of the manifest. */
 	int (*write)(void *ctx, struct slice data, struct msg *m);

@@ -148,6 +148,8 @@ int pax__begin(struct pax_writer *p, const struct fs_tree_entry *e, struct msg *
 int pax__data(struct pax_writer *p, uint64_t offset, struct slice data, struct msg *m);
 /* The offset of the manifest, or 0. Follows the headers, as a user's file may look like one. */
 uint64_t pax__find_manifest(const struct backup_file *f, struct backup_progress *p);
+void pax__put_id(uint8_t *header, uint64_t id);
+uint64_t pax__id_of(const uint8_t *header); /* 0: it has none, or is damaged */
 
 /* ---- compression.c ---- */
 

@@ -40,6 +40,7 @@ struct writing {
 	uint32_t format; /* of the scratch file */
 	struct fs_tree_walk *walk;
 	struct pax_writer *pax;
+	bool has_begun;	    /* the first header is written */
 	uint32_t crc;	    /* of the job's `size` bytes */
 	struct buf records; /* those that are not in the scratch file yet */
 	uint64_t spilled;
@@ -154,14 +155,24 @@ static bool is_unchanged(const struct writing *w, const struct known *k,
 		k->data_version == timed_version(&e->attr));
 }
 
+/* A tenant could claim the data that a deleted volume with the same id has in the base. But no
+ * tenant writes bit 63, and the id of a volume that has had a writer never returns. */
+static uint64_t recorded_id(const struct writing *w, uint64_t data_id)
+{
+	const struct kv_volumes *all = w->job->volumes;
+	uint32_t id = volume_of(data_id);
+
+	return all && id && all->of[id - VOLUME_FIRST].had_writer ? data_id | 1ull << 63 : data_id;
+}
+
 /* The contents of @e, or earlier ones that can take a layer; otherwise NULL. */
 static const struct known *find_known(const struct writing *w, const struct fs_tree_entry *e)
 {
 	const struct known *k = NULL;
 
 	if (w->known && S_ISREG(e->attr.mode) && !e->link)
-		k = bsearch(&(struct known){.data_id = e->attr.data_id}, w->known, w->known_count,
-			    sizeof(*k), by_data_id);
+		k = bsearch(&(struct known){.data_id = recorded_id(w, e->attr.data_id)}, w->known,
+			    w->known_count, sizeof(*k), by_data_id);
 	if (!k || is_unchanged(w, k, e))
 		return k;
 	if (!backup_adds_layers(w->job))
@@ -215,13 +226,29 @@ static bool is_new_block(void *ctx, const struct fs_tree_entry *e, struct fs_tre
 
 /* ---- entries ---- */
 
-static int on_output(void *ctx, struct slice data, struct msg *m)
+static int output(struct writing *w, struct slice data, struct msg *m)
 {
-	struct writing *w = ctx;
-
 	w->crc = crc32c(w->crc, data.p, data.len);
 	w->job->size += data.len;
 	return w->job->write(w->job->ctx, data, m);
+}
+
+static int on_output(void *ctx, struct slice data, struct msg *m)
+{
+	struct writing *w = ctx;
+	uint8_t first[BACKUP_TAR_BLOCK];
+	int err;
+
+	if (w->has_begun)
+		return output(w, data, m);
+	if (data.len < sizeof(first))
+		return msg_set(m, ERR_UNSUPPORTED, "libarchive has not written a header in one piece");
+	w->has_begun = true;
+	memcpy(first, data.p, sizeof(first));
+	pax__put_id(first, w->job->head.id);
+	err = output(w, slice_of(first, sizeof(first)), m);
+	data = slice_of(data.p + sizeof(first), data.len - sizeof(first));
+	return err || data.len == 0 ? err : output(w, data, m);
 }
 
 static int spill(struct writing *w, struct msg *m)
@@ -364,6 +391,7 @@ static int put_entry(struct writing *w, struct fs_tree_entry e, struct msg *m)
 	struct backup_layer had;
 	int err;
 
+	e.attr.data_id = recorded_id(w, e.attr.data_id);
 	if (!w->job->witnessed)
 		e.attr.data_version = timed_version(&e.attr);
 	if (!k || (!same && backup__data_bytes(&e) == backup__run_bytes(e.all_runs, e.all_run_count)))

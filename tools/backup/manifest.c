@@ -313,9 +313,26 @@ static int check_trailer(struct backup_file *f, const uint8_t *t, uint64_t end,
 	return 0;
 }
 
+/* A decompressor of its own reads the header, so damage there does not count for other files. */
+static uint64_t announced_id(const struct backup_file *f)
+{
+	struct backup_file start = {.name = f->name, .fd = f->fd};
+	struct buf b = BUF_INIT;
+	uint64_t id = 0;
+	struct msg why;
+
+	if ((!f->frames || compression__open(&start, &why) == 0) &&
+	    backup__read(&start, 0, BACKUP_TAR_BLOCK, &b, NULL) == 0)
+		id = pax__id_of(b.data);
+	compression__free(start.frames);
+	buf_release(&b);
+	return id;
+}
+
 static int read_head(struct backup_file *f, struct buf *b, struct msg *m)
 {
 	struct backup_head *h = &f->head;
+	uint64_t id = announced_id(f);
 	struct dec d;
 	int err = backup__read(f, f->manifest_at,
 			       u64_min(f->records_end - f->manifest_at, HEAD_SIZE_MAX), b, m);
@@ -346,6 +363,8 @@ static int read_head(struct backup_file *f, struct buf *b, struct msg *m)
 	}
 	if (dec_end(&d) || h->id == 0 || h->entries == 0 || (h->base == 0) != (h->sequence == 0))
 		return damaged(f, "the head of its manifest is invalid", m);
+	if (id && id != h->id) /* a file's owner can forge a manifest, but does not know the id */
+		return damaged(f, "it is cut short, and ends with a manifest that is not its own", m);
 	return 0;
 }
 

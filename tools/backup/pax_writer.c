@@ -21,6 +21,8 @@
 #define AT_MTIME    136u
 #define AT_CHECKSUM 148u
 #define AT_TYPE	    156u
+#define AT_PREFIX   345u /* the front of a long path */
+#define AT_ID	    500u /* of the backup, in the first header; tar does not use these bytes */
 
 #define POINTER(name) __typeof__(&archive_##name)(name);
 struct pax_writer {
@@ -220,6 +222,16 @@ static size_t in_blocks(size_t len)
 	return (len + BACKUP_TAR_BLOCK - 1) / BACKUP_TAR_BLOCK * BACKUP_TAR_BLOCK;
 }
 
+static void put_checksum(uint8_t *header)
+{
+	unsigned sum = 0;
+
+	memset(header + AT_CHECKSUM, ' ', 8);
+	for (size_t i = 0; i < BACKUP_TAR_BLOCK; i++)
+		sum += header[i];
+	snprintf((char *)header + AT_CHECKSUM, 7, "%06o", sum & 0777777u);
+}
+
 /* @in: an extended header, its records, and the member's own header. */
 static bool unescape(struct slice in, struct buf *out)
 {
@@ -227,7 +239,6 @@ static bool unescape(struct slice in, struct buf *out)
 	const char *at = (const char *)in.p + BACKUP_TAR_BLOCK, *end;
 	size_t size = in.len > BACKUP_TAR_BLOCK ? strtoul((const char *)in.p + AT_SIZE, NULL, 8) : 0;
 	size_t behind = BACKUP_TAR_BLOCK + in_blocks(size);
-	unsigned sum = 0;
 
 	if (size == 0 || in.p[AT_TYPE] != 'x' || behind >= in.len)
 		return false;
@@ -243,10 +254,7 @@ static bool unescape(struct slice in, struct buf *out)
 	if (!buf_ok(out))
 		return false;
 	snprintf((char *)out->data + AT_SIZE, 12, "%011o", (unsigned)out->len - BACKUP_TAR_BLOCK);
-	memset(out->data + AT_CHECKSUM, ' ', 8);
-	for (size_t i = 0; i < BACKUP_TAR_BLOCK; i++)
-		sum += out->data[i];
-	snprintf((char *)out->data + AT_CHECKSUM, 7, "%06o", sum & 0777777u);
+	put_checksum(out->data);
 	buf_add(out, zeros, in_blocks(out->len) - out->len);
 	buf_add(out, in.p + behind, in.len - behind);
 	return buf_ok(out);
@@ -349,6 +357,25 @@ void pax_free(struct pax_writer *p)
 	mem_free(p);
 }
 
+/* ---- the id in the first header ---- */
+
+void pax__put_id(uint8_t *header, uint64_t id)
+{
+	be64_put(header + AT_ID, id);
+	put_checksum(header);
+}
+
+uint64_t pax__id_of(const uint8_t *header)
+{
+	uint8_t copy[BACKUP_TAR_BLOCK];
+
+	memcpy(copy, header, sizeof(copy));
+	put_checksum(copy);
+	return backup__is_tar_header(header) && memcmp(copy, header, sizeof(copy)) == 0
+		       ? be64_get(header + AT_ID)
+		       : 0;
+}
+
 /* ---- finding the last member again ---- */
 
 /* Octal, or binary from 64 GiB on. */
@@ -369,7 +396,7 @@ uint64_t pax__find_manifest(const struct backup_file *f, struct backup_progress 
 	       member_size(b.data) < INT64_MAX && backup__tick(p, 0, 0, NULL) == 0) {
 		at += BACKUP_TAR_BLOCK;
 		if (memcmp(b.data, BACKUP_MANIFEST, sizeof(BACKUP_MANIFEST)) == 0 &&
-		    memcmp(b.data + AT_UID, "000000 ", 7) == 0)
+		    !b.data[AT_PREFIX] && memcmp(b.data + AT_UID, "000000 ", 7) == 0)
 			found = at;
 		at += in_blocks(member_size(b.data));
 	}

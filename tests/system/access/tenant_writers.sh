@@ -173,6 +173,17 @@ test_remnants_of_its_deleted_volume_stay_out_of_the_store() {
 	grep -r remnant "$MNT/lost+found"
 }
 
+stores_files() { px backup "$T/$2" --path /later ${3:+--base "$T/$3"} -o json | jq -e ".stored_files == $1"; }
+test_a_backup_gives_it_no_data_from_before_the_grant() {
+	px volume create /later
+	echo text >"$MNT/later/file"
+	stores_files 1 full
+	px access grant mount later --volume /later
+	stores_files 1 first full
+	stores_files 0 second first
+	px access revoke later
+}
+
 at_prompt() {
 	local PATH=${PAXFS%/*}:$PATH
 	if [ "$1" = web1 ]; then PAXFS_KEY_DIR=$T/web1 PAXFS_ENDPOINTS='' eval "$2"; else eval "$2"; fi

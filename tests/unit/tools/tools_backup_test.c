@@ -196,7 +196,8 @@ FSC_CASE(each_changed_byte_and_each_cut_is_found)
 }
 
 /* The forgery has the right offset, and the right checksum of all bytes before it. */
-FSC_CASE(a_file_does_not_pass_for_the_lost_manifest)
+/* Cuts a backup of @top behind its only file, which is entry @nth, and puts a manifest into that. */
+static void forge_manifest(struct fsx_mount *m, fs_ino top, int nth)
 {
 	struct backup_trailer t = {.format = BACKUP_FORMAT};
 	struct backup_reader r = {0};
@@ -204,10 +205,9 @@ FSC_CASE(a_file_does_not_pass_for_the_lost_manifest)
 	struct buf b = BUF_INIT;
 	bool end;
 
-	fsc_file(m, ROOT, "f", "text");
-	f = backup(m, ROOT, "it", NULL);
+	f = backup(m, top, "it", NULL);
 	r.file = &f;
-	for (int i = 0; i < 2; i++)
+	for (int i = 0; i < nth; i++)
 		CHECK_OK(backup__next(&r, &end, &why));
 	t.manifest_at = r.contents.place.offset;
 	t.records_len = f.records_end - f.manifest_at;
@@ -221,6 +221,61 @@ FSC_CASE(a_file_does_not_pass_for_the_lost_manifest)
 	backup__reader_release(&r);
 	buf_release(&b);
 	close(f.fd);
+}
+
+/* tar splits a long path, so the name field has only its last part. */
+FSC_CASE(a_file_does_not_pass_for_the_lost_manifest)
+{
+	fs_ino plain = fsc_mkdir(m, ROOT, "plain"), deep = fsc_mkdir(m, ROOT, "deep");
+	char name[100] = "";
+	fs_ino file;
+
+	fsc_file(m, plain, "f", "text");
+	forge_manifest(m, plain, 2);
+	memset(name, 'x', sizeof(name) - 1);
+	file = fsc_file(m, fsc_mkdir(m, deep, name), BACKUP_MANIFEST, "text");
+	CHECK_OK(fs_setattr(m->fs, file, FS_SET_UID, &(struct fs_attr){.uid = 0}, NULL));
+	forge_manifest(m, deep, 3);
+}
+
+/* The forger knows the whole archive up to its file, except for the id. */
+FSC_CASE(an_archive_that_is_cut_short_takes_no_other_manifest)
+{
+	struct backup_file f[2];
+	struct buf b = BUF_INIT;
+
+	fsc_file(m, ROOT, "f", "text");
+	for (int i = 0; i < 2; i++)
+		f[i] = backup(m, ROOT, "it", NULL);
+	CHECK_OK(backup__read(&f[0], 0, BACKUP_TAR_BLOCK, &b, &why));
+	CHECK_INT_EQ(pwrite(f[1].fd, b.data, b.len, 0), b.len);
+	f[1] = (struct backup_file){.name = "it", .fd = f[1].fd};
+	CHECK_ERR(backup_open(&f[1], &progress, &why), ERR_CORRUPT);
+	CHECK_CONTAINS(why.text, "not its own");
+	buf_release(&b);
+	close(f[0].fd);
+	close(f[1].fd);
+}
+
+/* The file may be a forged copy of the inode of a deleted volume. */
+FSC_CASE(a_tenant_inherits_no_data_from_before_its_grant)
+{
+	static struct kv_volumes volumes;
+	fs_ino top = fsc_volume(m, "vol", VOLUME_FIRST);
+	struct backup_job j = {m->fs, top, .witnessed = true, .base_witnessed = true};
+	struct backup_file f[4];
+
+	fsc_file(m, top, "f", "text");
+	j.volumes = &volumes;
+	for (int i = 0; i < 4; i++) {
+		volumes.of[0].had_writer = i >= 2;
+		CHECK_OK(try_backup(j, "it", &f[i]));
+		CHECK_INT_EQ(f[i].head.stored_bytes, i % 2 ? 0 : 4);
+		j.base = &f[i];
+	}
+	expect_restores(m, top, f, 4);
+	for (int i = 0; i < 4; i++)
+		close(f[i].fd);
 }
 
 FSC_CASE(a_lost_archive_does_not_hide_a_foreign_one)
@@ -653,6 +708,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_rescue_forces_a_full_backup_and_another_store_is_refused),
 	CHECK_TEST(each_changed_byte_and_each_cut_is_found),
 	CHECK_TEST(a_file_does_not_pass_for_the_lost_manifest),
+	CHECK_TEST(an_archive_that_is_cut_short_takes_no_other_manifest),
+	CHECK_TEST(a_tenant_inherits_no_data_from_before_its_grant),
 	CHECK_TEST(a_lost_archive_does_not_hide_a_foreign_one),
 	CHECK_TEST(one_path_comes_with_files_whose_first_name_is_elsewhere),
 	CHECK_TEST(an_archive_that_cannot_be_read_costs_only_its_files),

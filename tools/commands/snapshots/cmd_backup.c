@@ -369,6 +369,18 @@ static bool ends_chain(const struct backup_args *a, const struct backup_job *j)
 	       (j->witnessed && !j->base_witnessed);
 }
 
+static int write_with_volumes(struct cli_session *s, struct backup_job *j, struct msg *m)
+{
+	struct kv_volumes *volumes = mem_must_alloc(sizeof(*volumes));
+	int err = kv_volumes_read(s->client, volumes);
+
+	j->volumes = volumes;
+	err = err ? msg_set(m, err, "cannot list the volumes: %s", err_text(err)) : backup_write(j, m);
+	j->volumes = NULL;
+	mem_free(volumes);
+	return err;
+}
+
 static int write_archive(struct backup_args *a, struct cli_session *s,
 			 const struct kv_snap *snap, struct backup_job *j, struct msg *m)
 {
@@ -392,7 +404,7 @@ static int write_archive(struct backup_args *a, struct cli_session *s,
 	if (!err && a->dir.base && ends_chain(a, j))
 		j->base = NULL;
 	if (!err)
-		err = backup_write(j, m);
+		err = write_with_volumes(s, j, m);
 	fs_close(j->fs);
 	if (err == ERR_STALE)
 		(void)snapshot_explain_loss(s, snap->id, m);
@@ -414,7 +426,9 @@ static int write_from_temporary(struct backup_args *a, struct cli_session *s, st
 	struct msg why;
 	int err, dropped;
 
-	snprintf(name, sizeof(name), "backup-%016llx", (unsigned long long)j->head.id);
+	/* Every mount sees this name, so it must not reveal the backup's id. */
+	snprintf(name, sizeof(name), "backup-%016llx",
+		 (unsigned long long)env_random(loop_env(s->loop)));
 	queue_watch_before_snapshot();
 	err = kv_snap_create(s->client, &q, &snap, m);
 	if (err)

@@ -252,7 +252,7 @@ static int path_of(struct list *l, fs_ino ino, struct buf *path)
 		put_before(path, slice_str("..."));
 		err = 0;
 	}
-	if (err == ERR_NOT_FOUND || err == ERR_STALE) { /* not there any more */
+	if (err == ERR_NOT_FOUND || err == ERR_STALE || err == ERR_CORRUPT) { /* gone, or forged */
 		buf_release(path);
 		err = 0;
 	}

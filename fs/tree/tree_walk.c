@@ -278,6 +278,9 @@ static struct tree_item *add_item(struct fs_tree_walk *w, const struct tree_chil
 	it->e.depth = w->list->depth;
 	it->e.link = it->link = earlier_name(w, c, it->path);
 	fs__attr(w->crew.fs, c->ino, &c->rec, &it->e.attr);
+	/* mknod takes no other number, and a forged one would end a restore. */
+	it->e.attr.rdev =
+		S_ISCHR(it->e.attr.mode) || S_ISBLK(it->e.attr.mode) ? (uint32_t)c->rec.rdev : 0;
 	it->e.flaw = c->flaw;
 	if (!c->flaw)
 		it->wanted = w->wants ? w->wants(w->ctx, &it->e) : FS_TREE_ALL;

@@ -105,6 +105,21 @@ TENANT_CASE(a_forged_size_gives_no_zeros)
 	CHECK_STR_EQ(walk(m), " f ");
 }
 
+TENANT_CASE(only_a_device_has_a_device_number)
+{
+	const struct txn_field rdev = {.offset = 24, .width = 8};
+	const struct fs_tree_entry *e = NULL;
+	struct fs_tree_walk *w;
+
+	fsd_set_field(m, fsc_file(m, vol, "f", ""), rdev, 1ull << 40 | 5);
+	w = fs_tree_walk_new(m->fs, vol, NULL, NULL);
+	for (int i = 0; i < 2; i++) {
+		CHECK_OK(fs_tree_next(w, &e, NULL));
+		CHECK_U64_EQ(e->attr.rdev, 0);
+	}
+	fs_tree_walk_free(w);
+}
+
 TENANT_CASE(a_forged_attribute_makes_no_volume)
 {
 	CHECK_OK(fs_setxattr(m->fs, fsc_mkdir(m, vol, "d"), slice_str(TREE_X_VOLUME),
@@ -326,6 +341,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_walk_enters_a_directory_under_its_own_name),
 	CHECK_TEST(colliding_names_enter_a_directory_once),
 	CHECK_TEST(a_forged_size_gives_no_zeros),
+	CHECK_TEST(only_a_device_has_a_device_number),
 	CHECK_TEST(a_forged_attribute_makes_no_volume),
 	CHECK_TEST(a_target_with_a_nul_is_a_flaw),
 	CHECK_TEST(a_restore_refuses_an_inode_without_a_type),

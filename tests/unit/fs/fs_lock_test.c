@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "tests/lib/fs_damage.h"
 #include "tests/lib/lock_case.h"
 
 /* ---- without waiting ---- */
@@ -629,6 +630,12 @@ LOCK_CASE(the_list_of_all)
 	CHECK_STR_EQ(s.path[0], "/"); /* place 0 comes first */
 	CHECK_TRUE(strncmp(s.path[1], "/g", 2) == 0 && strcmp(s.path[1] + 3, "/h/f") == 0);
 	CHECK_STR_EQ(s.path[1], s.path[2]);
+
+	s = (struct list_seen){0};
+	fsd_inode(m, h)->value.data[0] ^= 0xff; /* a tenant can forge that */
+	CHECK_OK(fs_locks_list(n->fs, note, &s));
+	CHECK_TRUE(s.held == 2 && s.waiting == 1);
+	fsd_inode(m, h)->value.data[0] ^= 0xff;
 	CHECK_OK(set(m, f, posix(1, NONE, 0, 0)));
 	expect_done(&w, 0);
 	CHECK_OK(set(n, f, posix(1, NONE, 0, 0)));

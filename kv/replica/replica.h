@@ -54,6 +54,7 @@ struct kv_caller { /* whom an answer goes to; the driver's meaning */
 	uint8_t type; /* enum kv_frame */
 	bool leased;  /* it came inside a KV_LEASED, and its answer renews the lease */
 	bool nameless; /* the session that its KV_LEASED names is not its own */
+	bool tenant;   /* its key is confined to volumes */
 	uint64_t trace; /* the id that it brought; or 0 */
 	uint64_t closes; /* the session of another client that its CLOSE ends; or 0 */
 	struct node_call *running; /* until it is answered; may be NULL */

@@ -38,7 +38,7 @@ struct parked {
 struct kv_ring {
 	TAILQ_HEAD(hints, hint) hints;
 	TAILQ_HEAD(, parked) calls; /* the oldest first, which ends first */
-	uint32_t call_count;
+	uint32_t call_count, tenant_call_count;
 	uint64_t floor, slot;
 	uint64_t bytes, passed;	    /* of the hints: now, and ever */
 	struct kv_feed_filter news; /* places of the hints since the last turn */
@@ -172,6 +172,7 @@ static void end(struct kv_ring *g, struct parked *p)
 {
 	CHECK(g->call_count > 0);
 	g->call_count--;
+	g->tenant_call_count -= p->caller.tenant;
 	TAILQ_REMOVE(&g->calls, p, link);
 	mem_free(p);
 }
@@ -218,6 +219,7 @@ static void park(struct kv_replica *r, const struct kv_caller *c, const struct k
 	p->passed = r->ring->passed;
 	TAILQ_INSERT_TAIL(&r->ring->calls, p, link);
 	r->ring->call_count++;
+	r->ring->tenant_call_count += c->tenant;
 	r->ring->end_ns = t->mono_ns + LINGER_NS;
 	examine(r, p, q->op == KV_FEED_POLL && !q->waits, t);
 }
@@ -237,7 +239,8 @@ static void take_notices(struct kv_replica *r, uint64_t conn, struct slice notic
 	}
 }
 
-static int refusal(const struct kv_replica *r, const struct kv_feed_request *q)
+static int refusal(const struct kv_replica *r, const struct kv_caller *c,
+		   const struct kv_feed_request *q)
 {
 	if (r->refused)
 		return ERR_AMNESIA;
@@ -245,7 +248,8 @@ static int refusal(const struct kv_replica *r, const struct kv_feed_request *q)
 		return ERR_NOT_LEADER;
 	if (q->op == KV_FEED_POLL && !r->serving) /* it may lack entries that the subscriber knows */
 		return ERR_BUSY;
-	if (q->op != KV_FEED_NOTICES && r->ring && r->ring->call_count >= KV_WATCHES_MAX)
+	if (q->op != KV_FEED_NOTICES && r->ring &&
+	    kv__watches_are_full(c, r->ring->call_count, r->ring->tenant_call_count))
 		return ERR_BUSY;
 	return 0;
 }
@@ -257,7 +261,7 @@ void kv__feed_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 	int err = kv_feed_request_decode(body, &q);
 
 	if (!err)
-		err = refusal(r, &q);
+		err = refusal(r, c, &q);
 	if (!err && q.op != KV_FEED_NOTICES) {
 		park(r, c, &q, t);
 		return;

@@ -139,6 +139,7 @@ static void watch_remove(struct kv_replica *r, struct watch *w)
 {
 	CHECK(r->watch_count > 0);
 	r->watch_count--;
+	r->tenant_watch_count -= w->caller.tenant;
 	RB_REMOVE(watch_tree, &r->watches, w);
 	TAILQ_REMOVE(&w->key->watches, w, link);
 	mem_free(w);
@@ -228,8 +229,14 @@ static int watch_add(struct kv_replica *r, const struct kv_caller *c,
 	TAILQ_INSERT_TAIL(&k->watches, w, link);
 	RB_INSERT(watch_tree, &r->watches, w);
 	r->watch_count++;
+	r->tenant_watch_count += c->tenant;
 	key_due(r, k);
 	return 0;
+}
+
+bool kv__watches_are_full(const struct kv_caller *c, uint32_t all, uint32_t of_tenants)
+{
+	return all >= KV_WATCHES_MAX || (c->tenant && of_tenants >= KV_WATCHES_MAX / 2);
 }
 
 void kv_replica_watch(struct kv_replica *r, const struct kv_caller *c, struct slice body,
@@ -248,7 +255,7 @@ void kv_replica_watch(struct kv_replica *r, const struct kv_caller *c, struct sl
 		err = ERR_AMNESIA;
 	else if (!err && !r->leading)
 		err = ERR_NOT_LEADER;
-	else if (!err && r->watch_count >= KV_WATCHES_MAX)
+	else if (!err && kv__watches_are_full(c, r->watch_count, r->tenant_watch_count))
 		err = ERR_BUSY;
 	if (!err)
 		err = watch_add(r, c, &q, t);

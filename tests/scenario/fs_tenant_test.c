@@ -3,6 +3,7 @@
 #include "fs/hold/hold.h"
 #include "fs/volume.h"
 #include "kv/client/client_internal.h"
+#include "kv/replica/replica_internal.h"
 #include "tests/lib/inner_node.h"
 
 #define NUMBER(counter) fs__number(5, (uint64_t)VOLUME_FIRST << VOLUME_SHIFT | (counter))
@@ -159,6 +160,33 @@ static void a_lack_of_memory_stops_writes_but_no_renewal(void)
 	CHECK_TRUE(here->sessions.kept_bytes > 0);
 }
 
+/* The key has another version, so a watch that is taken ends at once. */
+static int watch_within(struct kv_client *c, uint64_t ns)
+{
+	struct kv_watch_request q = {.version = 1, .wait_ns = ns};
+	struct buf b = BUF_INIT, reply = BUF_INIT;
+	bool unknown = false;
+	struct slice body;
+	int err;
+
+	fs__key_inode(&key, NUMBER(7));
+	q.key = fs__key_slice(&key);
+	kv_watch_request_encode(&b, &q);
+	err = kv__call_group(c, 1, KV_WATCH, buf_slice(&b), now_ns() + ns, &unknown, &reply, &body);
+	buf_release(&reply);
+	buf_release(&b);
+	return err;
+}
+
+static void its_watches_count_as_those_of_a_tenant(void)
+{
+	here->list[1]->replica->tenant_watch_count += KV_WATCHES_MAX / 2;
+	CHECK_ERR(watch_within(tenant, BUSY_NS), ERR_TIMEOUT);
+	CHECK_OK(watch_within(trusted, KVF_DEADLINE_NS));
+	here->list[1]->replica->tenant_watch_count -= KV_WATCHES_MAX / 2;
+	CHECK_OK(watch_within(tenant, KVF_DEADLINE_NS));
+}
+
 /* The tenant has never joined, so no cleaner looks for its records. */
 static void the_janitor_deletes_stray_records(void)
 {
@@ -211,6 +239,7 @@ static void story(struct kvf *k)
 	stamps_stay_near_the_time();
 	undecided_commands_count_as_memory();
 	a_lack_of_memory_stops_writes_but_no_renewal();
+	its_watches_count_as_those_of_a_tenant();
 	the_janitor_deletes_stray_records();
 	kv_client_close(tenant);
 	kv_client_close(trusted);

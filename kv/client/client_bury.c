@@ -52,6 +52,7 @@ struct look { /* one walk over all records */
 	uint64_t shortest_ns; /* patience */
 	struct grave graves[GRAVES_MAX];
 	uint32_t count;
+	uint32_t over; /* sessions that must end whether they renew or not */
 	uint32_t *groups, group_count; /* but meta */
 };
 
@@ -119,6 +120,7 @@ static void meet(struct look *k, uint64_t id, struct slice record)
 		w->since_ns = k->now_ns;
 	}
 	w->look = c->looks;
+	k->over += over && id != c->id;
 	if ((over || has_expired(k, w, ns)) && id != c->id && k->count < GRAVES_MAX)
 		k->graves[k->count++] = (struct grave){id, over ? 0 : renewed};
 }
@@ -241,6 +243,7 @@ uint64_t kv_client_bury(struct kv_client *c, struct kv_burial *b)
 {
 	struct look k = {.c = c, .burial = b, .written = c->id != 0}; /* it has just renewed */
 	int err = look_at_all(&k);
+	bool has_more;
 
 	if (err || c->closing)
 		return KV_SESSION_NS_MIN / SESSION_RENEWALS;
@@ -248,11 +251,12 @@ uint64_t kv_client_bury(struct kv_client *c, struct kv_burial *b)
 	k.group_count = kv__list_groups(c, NULL, k.groups);
 	if (k.count * k.group_count > GROUPS_MAX) /* each takes a fiber */
 		k.count = GROUPS_MAX / k.group_count;
+	has_more = k.over > k.count; /* their claims hold others up */
 	err = kv_fan_out(k.count, bury_one, &k);
 	if (!err)
 		raise_floor(&k);
 	mem_free(k.groups);
-	return k.count ? SOON_NS : kv__look_period(c);
+	return has_more && !err ? 0 : k.count ? SOON_NS : kv__look_period(c);
 }
 
 void kv__bury_dead(struct kv_client *c)

@@ -14,7 +14,7 @@
 #include "kv/wire.h"
 
 #define KCF_CALLS_MAX	8192u
-#define KCF_KEYS_MAX	64u
+#define KCF_KEYS_MAX	160u
 #define KCF_REPLIES_MAX 1024u
 #define KCF_LATENCY_NS	NS_PER_MS /* each way */
 

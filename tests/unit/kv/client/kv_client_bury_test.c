@@ -404,6 +404,31 @@ static void a_made_up_id_does_not_lift_the_floor(void)
 	kcf_run(&k, ceiling_story);
 }
 
+static bool is_revoked(struct kv_burial *b, uint64_t id)
+{
+	(void)b;
+	return id >= 100;
+}
+
+static void revoked_story(struct kcf *f)
+{
+	struct kv_burial b = {.is_over = is_revoked};
+
+	put_session(f, 50, 1);
+	kcf_client(f, false);
+	for (uint64_t id = 100; id < 164; id++)
+		put_session(f, id, 1);
+	CHECK_TRUE(kv_client_bury(f->client, &b) > 0);
+	for (uint64_t id = 200; id < 265; id++)
+		put_session(f, id, 1);
+	CHECK_U64_EQ(kv_client_bury(f->client, &b), 0);
+}
+
+static void many_revoked_sessions_end_without_a_pause(void)
+{
+	kcf_run(&k, revoked_story);
+}
+
 #define T(fn) CHECK_TEST_WITH(setup, teardown, fn)
 
 static const struct check_test tests[] = {
@@ -417,6 +442,7 @@ static const struct check_test tests[] = {
 	T(at_level_2_clients_leave_it_to_the_nodes),
 	T(a_store_without_writes_buries_nobody),
 	T(a_made_up_id_does_not_lift_the_floor),
+	T(many_revoked_sessions_end_without_a_pause),
 	T(the_floor_follows_the_lowest_session),
 };
 

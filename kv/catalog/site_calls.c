@@ -397,12 +397,14 @@ static int copy_volumes(struct kv_client *source, struct kv_client *standby)
 		err = kv_volumes_read(standby, ours);
 	for (uint32_t i = 0; !err && i < VOLUME_IDS; i++) {
 		const struct kv_volume *v = &theirs->of[i], *old = &ours->of[i];
+		/* After a fail-back, the source may have missed a grant of this store. */
+		bool had_writer = v->had_writer || (old->had_writer && old->root == v->root);
 		const struct kv_volume copy = {v->root, v->quota, .version = old->version,
-					       .had_writer = v->had_writer};
+					       .had_writer = had_writer};
 
 		if (v->root && (v->root != old->root || v->quota.bytes != old->quota.bytes ||
 				v->quota.inodes != old->quota.inodes ||
-				v->had_writer != old->had_writer))
+				had_writer != old->had_writer))
 			err = kv_volume_put(standby, &copy);
 	}
 	mem_free(theirs);

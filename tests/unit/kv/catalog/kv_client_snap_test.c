@@ -1,6 +1,8 @@
 /* The catalog of snapshots and its keeper. */
+#include "kv/site.h"
 #include "kv/volumes.h"
 #include "tests/lib/keeper_case.h"
+#include "tests/lib/wrap.h"
 #include "txn/machine/tsm_usage.h"
 
 static void lost_answers(void)
@@ -339,6 +341,45 @@ static void granted_ids(void)
 	CHECK_U64_EQ(root, (uint64_t)(VOLUME_FIRST + 2) << VOLUME_SHIFT | 3);
 }
 
+__typeof__(kv_volumes_read) __real_kv_volumes_read;
+
+/* Without a client: a source that has the same volumes, but knows of no writer. */
+WRAP(int, kv_volumes_read, struct kv_client *c, struct kv_volumes *out)
+{
+	int err = __real_kv_volumes_read(k.client, out);
+
+	out->of[0].had_writer &= c != NULL;
+	return err;
+}
+
+static void fail_back(void)
+{
+	struct kv_volume v = {(uint64_t)VOLUME_FIRST << VOLUME_SHIFT | 2, .had_writer = true};
+	const uint8_t counter[8] = {0};
+	struct buf key = BUF_INIT;
+	struct txn_result r;
+	struct txn_mini t;
+
+	kv_meta_key(&key, KV_KEY_INODES);
+	txn_mini_init(&t);
+	txn_result_init(&r);
+	txn_put(&t, buf_slice(&key), slice_of(counter, sizeof(counter)));
+	CHECK_OK(txn_exec(kv_client_executor(k.client), &t, &r));
+	txn_mini_release(&t);
+	txn_result_release(&r);
+	buf_release(&key);
+
+	CHECK_OK(kv_volume_put(k.client, &v));
+	CHECK_OK(kv_site_copy_meta(NULL, k.client, 0, &m));
+	CHECK_OK(kv_volume_get(k.client, VOLUME_FIRST, &v));
+	CHECK_TRUE(v.had_writer);
+}
+
+static void a_standby_remembers_its_own_writers(void)
+{
+	tell(fail_back);
+}
+
 static void a_new_volume_skips_the_ids_of_credentials(void)
 {
 	tell(granted_ids);
@@ -372,6 +413,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_failed_schedule_expires_nothing_and_tries_again),
 	CHECK_TEST(the_id_of_a_volume_returns_after_its_last_snapshot),
 	CHECK_TEST(a_new_volume_skips_the_ids_of_credentials),
+	CHECK_TEST(a_standby_remembers_its_own_writers),
 	CHECK_TEST(a_drop_reaches_a_group_that_the_layout_lacks),
 };
 

@@ -81,14 +81,11 @@ static int check_start(const struct backup_file *f, uint64_t size, bool *accepte
 {
 	struct backup_file start = {.name = f->name, .fd = f->fd};
 	struct buf b = BUF_INIT;
-	bool known = backup__read(&start, 0, BACKUP_TAR_BLOCK, &b, NULL) == 0;
-	/* The bytes so far end within some file, which may imitate the end of a compressed archive. */
-	int err = known && !backup__is_tar_header(b.data) ? compression__open(&start, m) : 0;
+	int err = size < BACKUP_TAR_BLOCK ? 0 : compression__open(&start, m);
+	bool known = !err && backup__read(&start, 0, BACKUP_TAR_BLOCK, &b, NULL) == 0;
 
-	known = !err && backup__read(&start, 0, BACKUP_TAR_BLOCK, &b, NULL) == 0;
 	*accepted = known && (backup__is_tar_header(b.data) || backup__is_manifest(b.data));
-	if (!err && !*accepted &&
-	    ((known && !compression__met_damage(start.frames)) || size >= BACKUP_CHUNK))
+	if (!err && !*accepted && (known || size >= BACKUP_CHUNK))
 		err = msg_set(m, ERR_CORRUPT,
 			      "%s does not begin as a backup: it is something else, damaged, "
 			      "encrypted, or compressed with neither gzip nor zstd",

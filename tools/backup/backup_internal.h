@@ -148,8 +148,9 @@ int pax__begin(struct pax_writer *p, const struct fs_tree_entry *e, struct msg *
 int pax__data(struct pax_writer *p, uint64_t offset, struct slice data, struct msg *m);
 /* The offset of the manifest, or 0. Follows the headers, as a user's file may look like one. */
 uint64_t pax__find_manifest(const struct backup_file *f, struct backup_progress *p);
+bool pax__is_intact_header(const uint8_t *block);
 void pax__put_id(uint8_t *header, uint64_t id);
-uint64_t pax__id_of(const uint8_t *header); /* 0: it has none, or is damaged */
+uint64_t pax__id_of(const uint8_t *block); /* 0: it has none, or is damaged */
 
 /* ---- compression.c ---- */
 
@@ -160,7 +161,8 @@ void compression__free(struct compression *c); /* takes NULL */
 
 /* If the regular file f->fd is compressed, sets f->compression and f->frames, also on failure. */
 int compression__open(struct backup_file *f, struct msg *m);
-/* Call it before the first read of a whole archive. Without locators, only reads in order are fast. */
+/* Until this returns true, the reader ignores locators: only reads in order are fast, and none gets
+ * past damage. */
 bool compression__can_seek(struct compression *c);
 uint64_t compression__size(struct compression *c); /* in plain bytes */
 /* Like pread on the plain bytes. Those that damage has destroyed read as zeros. */

@@ -210,26 +210,28 @@ bool compression__pack(struct compression *c, struct buf *data)
 
 /* ---- reading ---- */
 
-static bool ends_with_locator(int fd, uint8_t *out)
+static bool ends_with_locator(int fd, const struct method *method)
 {
 	off_t last = lseek(fd, 0, SEEK_END) - LOCATOR_SIZE;
+	uint8_t l[LOCATOR_SIZE];
 
-	return pread(fd, out, LOCATOR_SIZE, last) == LOCATOR_SIZE && is_locator(out, (uint64_t)last);
+	return pread(fd, l, sizeof(l), last) == LOCATOR_SIZE &&
+	       memcmp(l, method->locator, AT_PACKED) == 0 && is_locator(l, (uint64_t)last);
 }
 
+/* The end counts only if the start is damaged: an archive that is cut short ends within some file. */
 static const struct method *method_of(int fd)
 {
 	uint8_t head[BACKUP_TAR_BLOCK] = "";
 
-	if (ends_with_locator(fd, head))
-		return head[0] == gzip->locator[0] ? gzip
-						   : zstd; /* the first bytes may be damaged */
-	if (pread(fd, head, sizeof(head), 0) < 4 || backup__is_tar_header(head))
+	if (pread(fd, head, sizeof(head), 0) > 0 && pax__is_intact_header(head))
 		return NULL; /* a plain archive begins with a name, which may look like anything */
 	if (memcmp(head, "\x1f\x8b", 2) == 0)
 		return gzip;
 	/* The output of pzstd, and a moved frame, begin with a frame that readers skip. */
-	return le32_get(head) == ZSTD_MAGIC || le32_get(head) >> 4 == ZSTD_SKIPPABLE >> 4 ? zstd : NULL;
+	if (le32_get(head) == ZSTD_MAGIC || le32_get(head) >> 4 == ZSTD_SKIPPABLE >> 4)
+		return zstd;
+	return ends_with_locator(fd, gzip) ? gzip : ends_with_locator(fd, zstd) ? zstd : NULL;
 }
 
 int compression__open(struct backup_file *f, struct msg *m)
@@ -246,7 +248,6 @@ int compression__open(struct backup_file *f, struct msg *m)
 	c->size = (uint64_t)lseek(f->fd, 0, SEEK_END);
 	buf_add_zeros(&c->packed, READ_SIZE + LOCATOR_SIZE);
 	buf_must(&c->packed);
-	c->has_locators = ends_with_locator(c->fd, c->packed.data);
 	return load(c, m);
 }
 
@@ -389,9 +390,9 @@ static bool begins_intact(struct compression *c)
  * locator is a file's: it cuts a frame off, and the whole decompresses well without it. */
 bool compression__can_seek(struct compression *c)
 {
-	if (c->has_locators)
-		return true;
 	c->has_locators = true;
+	if (ends_with_locator(c->fd, c->method))
+		return true;
 	seek(c, UINT64_MAX, u64_min(c->size, 4 * WINDOW_SIZE));
 	if (c->packed_at == 0) {
 		c->has_locators = false;

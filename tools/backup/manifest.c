@@ -313,8 +313,9 @@ static int check_trailer(struct backup_file *f, const uint8_t *t, uint64_t end,
 	return 0;
 }
 
-/* A decompressor of its own reads the header, so damage there does not count for other files. */
-static uint64_t announced_id(const struct backup_file *f)
+/* A decompressor of its own reads the first header, and obeys no locator. Damage there does not
+ * count for other files. But a short archive may have been cut before that header comes out. */
+static uint64_t announced_id(struct backup_file *f)
 {
 	struct backup_file start = {.name = f->name, .fd = f->fd};
 	struct buf b = BUF_INIT;
@@ -324,6 +325,8 @@ static uint64_t announced_id(const struct backup_file *f)
 	if ((!f->frames || compression__open(&start, &why) == 0) &&
 	    backup__read(&start, 0, BACKUP_TAR_BLOCK, &b, NULL) == 0)
 		id = pax__id_of(b.data);
+	else if (f->frames && lseek(f->fd, 0, SEEK_END) < BACKUP_CHUNK)
+		f->state = BACKUP_DAMAGED;
 	compression__free(start.frames);
 	buf_release(&b);
 	return id;

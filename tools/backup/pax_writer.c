@@ -365,15 +365,18 @@ void pax__put_id(uint8_t *header, uint64_t id)
 	put_checksum(header);
 }
 
-uint64_t pax__id_of(const uint8_t *header)
+bool pax__is_intact_header(const uint8_t *block)
 {
 	uint8_t copy[BACKUP_TAR_BLOCK];
 
-	memcpy(copy, header, sizeof(copy));
+	memcpy(copy, block, sizeof(copy));
 	put_checksum(copy);
-	return backup__is_tar_header(header) && memcmp(copy, header, sizeof(copy)) == 0
-		       ? be64_get(header + AT_ID)
-		       : 0;
+	return backup__is_tar_header(block) && memcmp(copy, block, sizeof(copy)) == 0;
+}
+
+uint64_t pax__id_of(const uint8_t *block)
+{
+	return pax__is_intact_header(block) ? be64_get(block + AT_ID) : 0;
 }
 
 /* ---- finding the last member again ---- */

@@ -505,6 +505,7 @@ static struct backup_file compressed(const struct backup_file *plain)
 	compression__free(c);
 	buf_release(&b);
 	CHECK_OK(compression__open(&f, &why));
+	CHECK_TRUE(compression__can_seek(f.frames));
 	CHECK_OK(backup_open(&f, &progress, &why));
 	return f;
 }

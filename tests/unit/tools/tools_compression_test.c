@@ -24,6 +24,7 @@ static bool unpacks_intact(int fd, struct buf *b)
 	bool intact;
 
 	CHECK_OK(compression__open(&f, &why));
+	CHECK_TRUE(compression__can_seek(f.frames));
 	CHECK_OK(backup__read(&f, 0, compression__size(f.frames), b, &why));
 	intact = !compression__met_damage(f.frames);
 	compression__free(f.frames);
@@ -148,19 +149,53 @@ static void a_file_does_not_pass_for_a_locator(void)
 	buf_release(&packed);
 }
 
-/* The reader checks the first piece of its temporary copy, which ends within a file. */
+/* A plain archive may be cut short. The reader also checks the first piece of its temporary copy. */
 static void a_file_does_not_pass_for_the_end(void)
 {
 	struct buf plain = BUF_INIT, packed = BUF_INIT;
 
 	buf_add_zeros(&plain, 2 * (size_t)BACKUP_CHUNK);
 	memcpy(plain.data + 257, "ustar", 6);
+	pax__put_id(plain.data, 1);
 	pack_alone("zstd", &plain, &packed);
 	forge(plain.data + BACKUP_CHUNK - 46, packed.data + packed.len - 46, BACKUP_CHUNK - 46);
 	pack_alone("zstd", &plain, &packed);
 	check_input(slice_of(packed.data, packed.len - 46), false, &plain);
+	plain.len = BACKUP_CHUNK;
+	CHECK_FALSE(check_input(buf_slice(&plain), false, &plain));
 	buf_release(&plain);
 	buf_release(&packed);
+}
+
+/* An archive is cut short behind a file that imitates frames. They claim to begin the archive. */
+static void no_locator_hides_the_start(void)
+{
+	struct buf plain = BUF_INIT, packed = BUF_INIT, model = BUF_INIT;
+	struct backup_file f = {.name = "it", .fd = memfd_create("packed", 0)};
+	uint8_t *last;
+
+	plant_locators("zstd", &plain, &packed);
+	pack_alone("gzip", &plain, &model);
+	last = packed.data + packed.len - 46;
+	forge(last, model.data + model.len - 46, packed.len - 46);
+	append(f.fd, &packed);
+	CHECK_OK(compression__open(&f, &why));
+	CHECK_STR_EQ(f.compression, "zstd");
+	compression__free(f.frames);
+
+	buf_reset(&model);
+	buf_add(&model, packed.data + 92, 180000); /* another program's frame, with true offsets */
+	forge(model.data + model.len - 46, packed.data, model.len - 46);
+	CHECK_OK(ftruncate(f.fd, 0));
+	CHECK_INT_EQ(pwrite(f.fd, model.data, model.len, 0), model.len);
+	CHECK_OK(compression__open(&f, &why));
+	CHECK_OK(backup__read(&f, 0, BACKUP_TAR_BLOCK, &model, &why));
+	CHECK_SLICE_EQ(buf_slice(&model), slice_of(plain.data, BACKUP_TAR_BLOCK));
+	compression__free(f.frames);
+	buf_release(&plain);
+	buf_release(&packed);
+	buf_release(&model);
+	close(f.fd);
 }
 
 static void an_archive_that_is_cut_short_keeps_its_locators(void)
@@ -238,6 +273,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(decompression_goes_on_behind_damage),
 	CHECK_TEST(a_file_does_not_pass_for_a_locator),
 	CHECK_TEST(a_file_does_not_pass_for_the_end),
+	CHECK_TEST(no_locator_hides_the_start),
 	CHECK_TEST(an_archive_that_is_cut_short_keeps_its_locators),
 	CHECK_TEST(a_reader_seeks_by_the_locators),
 };

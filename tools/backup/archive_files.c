@@ -76,6 +76,8 @@ static int open_scratch(const char *dir, int *fd, struct msg *m)
 
 /* ---- input ---- */
 
+#define LAYERS_MAX 4u /* of compression around one archive */
+
 /* Sets *@accepted if f->fd begins as an archive. ERR_CORRUPT once its @size bytes show otherwise. */
 static int check_start(const struct backup_file *f, uint64_t size, bool *accepted, struct msg *m)
 {
@@ -137,10 +139,15 @@ int archive_input_open(const char *path, bool tolerant, struct backup_file *f, s
 		err = msg_set(m, ERR_USAGE, "cannot read an archive from a terminal");
 	else if (fstat(f->fd, &st) != 0 || !S_ISREG(st.st_mode))
 		err = copy_input(f, tolerant, m);
-	if (!err)
+	for (unsigned layer = 0; !err && layer < LAYERS_MAX; layer++) {
+		const char *outer = f->compression;
+
 		err = compression__open(f, m);
-	if (!err && f->frames && !compression__can_seek(f->frames))
+		f->compression = outer ? outer : f->compression;
+		if (err || !f->frames || compression__can_seek(f->frames))
+			break;
 		err = copy_input(f, tolerant, m);
+	}
 	if (err)
 		archive_input_close(f);
 	return err;

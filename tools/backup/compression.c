@@ -22,8 +22,8 @@ enum { AT_PACKED = 16, AT_PLAIN = 24, AT_CRC = 32, AT_REST = 36 }; /* offsets in
 static const struct method {
 	const char *name;
 	uint8_t locator[LOCATOR_SIZE]; /* without its numbers */
-	/* A frame of one byte. It goes before a frame from the middle of an archive, whose plain
-	 * bytes libarchive would decompress once more if they looked compressed. */
+	/* A frame of one byte. It goes before each frame, whose plain bytes libarchive would
+	 * decompress once more if they looked compressed. */
 	const char *primer;
 	size_t primer_len;
 } methods[] = {
@@ -285,21 +285,20 @@ static la_ssize_t on_read(struct archive *a, void *ctx, const void **data)
 
 static bool start_unpacking(struct compression *c)
 {
-	bool primed = c->packed_at > 0;
 	struct archive_entry *e;
 	char byte;
 
 	if (c->archive)
 		c->free(c->archive);
 	c->locator = NULL;
-	c->needs_primer = primed;
+	c->needs_primer = true;
 	c->archive = c->read_new();
 	return c->archive && c->read_support_filter_gzip(c->archive) >= ARCHIVE_WARN &&
 	       c->read_support_filter_zstd(c->archive) >= ARCHIVE_WARN &&
 	       c->read_support_format_raw(c->archive) == ARCHIVE_OK &&
 	       c->read_open(c->archive, c, NULL, on_read, NULL) == ARCHIVE_OK &&
 	       c->read_next_header(c->archive, &e) == ARCHIVE_OK &&
-	       (!primed || c->read_data(c->archive, &byte, 1) == 1);
+	       c->read_data(c->archive, &byte, 1) == 1;
 }
 
 /* Moves on to the next locator, and gives up soon behind @limit. */

@@ -326,7 +326,7 @@ static uint64_t announced_id(struct backup_file *f)
 	    backup__read(&start, 0, BACKUP_TAR_BLOCK, &b, NULL) == 0)
 		id = pax__id_of(b.data);
 	else if (f->frames && lseek(f->fd, 0, SEEK_END) < BACKUP_CHUNK)
-		f->state = BACKUP_DAMAGED;
+		f->lacks_start = true;
 	compression__free(start.frames);
 	buf_release(&b);
 	return id;
@@ -405,7 +405,7 @@ int backup_open(struct backup_file *f, struct backup_progress *p, struct msg *m)
 		err = read_head(f, &b, m);
 	if (err)
 		*f = unread;
-	if (err || compression__met_damage(f->frames))
+	if (err || f->lacks_start || compression__met_damage(f->frames))
 		f->state = BACKUP_DAMAGED;
 	buf_release(&b);
 	return err;

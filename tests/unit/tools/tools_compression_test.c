@@ -79,6 +79,26 @@ static void pack_alone(const char *method, const struct buf *plain, struct buf *
 	compression__free(c);
 }
 
+/* An archive begins with the name of some file. */
+static void the_first_frame_is_decompressed_once(void)
+{
+	struct buf inner = BUF_INIT, b = BUF_INIT;
+
+	for (int i = 0; i < 2; i++) {
+		int fd = memfd_create("packed", 0);
+
+		CHECK_OK(buf_set(&b, slice_str("forged")));
+		pack_alone("gzip", &b, &inner);
+		pack_alone(i ? "gzip" : "zstd", &inner, &b);
+		append(fd, &b);
+		CHECK_TRUE(unpacks_intact(fd, &b));
+		CHECK_SLICE_EQ(buf_slice(&b), buf_slice(&inner));
+		close(fd);
+	}
+	buf_release(&inner);
+	buf_release(&b);
+}
+
 static void forge(uint8_t *l, const uint8_t *model, uint64_t at)
 {
 	memcpy(l, model, 16);
@@ -271,6 +291,7 @@ static void a_reader_seeks_by_the_locators(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(decompression_goes_on_behind_damage),
+	CHECK_TEST(the_first_frame_is_decompressed_once),
 	CHECK_TEST(a_file_does_not_pass_for_a_locator),
 	CHECK_TEST(a_file_does_not_pass_for_the_end),
 	CHECK_TEST(no_locator_hides_the_start),

@@ -27,9 +27,10 @@ static const char restore_help[] =
 static int refuse_damage(struct backup_args *a, struct msg *m)
 {
 	struct backup_selection needed = backup_select(a, a->files, a->count);
-	int err, found = a->path ? 0 : backup_check_archives(a, m);
+	bool needs_all = !a->path || a->files[a->count - 1].lacks_start;
+	int err, found = needs_all ? backup_check_archives(a, m) : 0;
 
-	if (!a->path && found != ERR_CORRUPT)
+	if (needs_all && found != ERR_CORRUPT)
 		return found;
 	backup_phase(a, "checking files", 0);
 	err = backup_survey(&needed, m);

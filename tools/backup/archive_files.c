@@ -86,7 +86,8 @@ static int check_start(const struct backup_file *f, uint64_t size, bool *accepte
 	int err = size < BACKUP_TAR_BLOCK ? 0 : compression__open(&start, m);
 	bool known = !err && backup__read(&start, 0, BACKUP_TAR_BLOCK, &b, NULL) == 0;
 
-	*accepted = known && (backup__is_tar_header(b.data) || backup__is_manifest(b.data));
+	*accepted = known && (backup__is_tar_header(b.data) || backup__is_manifest(b.data) ||
+			      (start.frames && compression__has_magic(b.data)));
 	if (!err && !*accepted && (known || size >= BACKUP_CHUNK))
 		err = msg_set(m, ERR_CORRUPT,
 			      "%s does not begin as a backup: it is something else, damaged, "

@@ -159,6 +159,7 @@ int compression__begin(const char *method, struct compression **out, struct msg 
 bool compression__pack(struct compression *c, struct buf *data);
 void compression__free(struct compression *c); /* takes NULL */
 
+bool compression__has_magic(const uint8_t *head); /* reads 4 bytes */
 /* If the regular file f->fd is compressed, sets f->compression and f->frames, also on failure. */
 int compression__open(struct backup_file *f, struct msg *m);
 /* Until this returns true, the reader ignores locators: only reads in order are fast, and none gets

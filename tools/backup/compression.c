@@ -219,6 +219,13 @@ static bool ends_with_locator(int fd, const struct method *method)
 	       memcmp(l, method->locator, AT_PACKED) == 0 && is_locator(l, (uint64_t)last);
 }
 
+/* The output of pzstd, and a moved frame, begin with a frame that readers skip. */
+bool compression__has_magic(const uint8_t *head)
+{
+	return memcmp(head, "\x1f\x8b", 2) == 0 || le32_get(head) == ZSTD_MAGIC ||
+	       le32_get(head) >> 4 == ZSTD_SKIPPABLE >> 4;
+}
+
 /* The end counts only if the start is damaged: an archive that is cut short ends within some file. */
 static const struct method *method_of(int fd)
 {
@@ -226,11 +233,8 @@ static const struct method *method_of(int fd)
 
 	if (pread(fd, head, sizeof(head), 0) > 0 && pax__is_intact_header(head))
 		return NULL; /* a plain archive begins with a name, which may look like anything */
-	if (memcmp(head, "\x1f\x8b", 2) == 0)
-		return gzip;
-	/* The output of pzstd, and a moved frame, begin with a frame that readers skip. */
-	if (le32_get(head) == ZSTD_MAGIC || le32_get(head) >> 4 == ZSTD_SKIPPABLE >> 4)
-		return zstd;
+	if (compression__has_magic(head))
+		return head[0] == gzip->locator[0] ? gzip : zstd;
 	return ends_with_locator(fd, gzip) ? gzip : ends_with_locator(fd, zstd) ? zstd : NULL;
 }
 

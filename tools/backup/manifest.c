@@ -313,8 +313,7 @@ static int check_trailer(struct backup_file *f, const uint8_t *t, uint64_t end,
 	return 0;
 }
 
-/* A decompressor of its own reads the first header, and obeys no locator. Damage there does not
- * count for other files. But a short archive may have been cut before that header comes out. */
+/* Sets f->lacks_start. A decompressor of its own reads the first header, and obeys no locator. */
 static uint64_t announced_id(struct backup_file *f)
 {
 	struct backup_file start = {.name = f->name, .fd = f->fd};
@@ -322,11 +321,12 @@ static uint64_t announced_id(struct backup_file *f)
 	uint64_t id = 0;
 	struct msg why;
 
+	f->lacks_start = true;
 	if ((!f->frames || compression__open(&start, &why) == 0) &&
-	    backup__read(&start, 0, BACKUP_TAR_BLOCK, &b, NULL) == 0)
+	    backup__read(&start, 0, BACKUP_TAR_BLOCK, &b, NULL) == 0) {
 		id = pax__id_of(b.data);
-	else if (f->frames && lseek(f->fd, 0, SEEK_END) < BACKUP_CHUNK)
-		f->lacks_start = true;
+		f->lacks_start = !pax__is_intact_header(b.data) && !backup__is_manifest(b.data);
+	}
 	compression__free(start.frames);
 	buf_release(&b);
 	return id;

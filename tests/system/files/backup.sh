@@ -132,6 +132,7 @@ test_compressed_archives() {
 		jq -e '[.archives[].compression] == ["zstd", null, "gzip"]'
 	"$PAXFS" backup --verify <(zstd <full.tar.gz) <(gzip <one.tar.zst | gzip) -o json |
 		jq -e '[.archives[].compression] == ["zstd", "gzip"]'
+	"$PAXFS" restore <(gzip <full.tar.gz | zstd | gzip) --local thrice
 	"$PAXFS" restore full.tar.gz - --into "$OTHER/mnt/acl/packed" <one.tar.zst
 	same "$MNT" "$OTHER/mnt/acl/packed"
 	"$PAXFS" backup -q plain.tgz --base two 2>&1 | grep 'not compressed with gzip: use --compress gzip'
@@ -296,7 +297,7 @@ test_damage_costs_only_the_damaged_files() {
 		refused "left out 3" restore <(cat bad) --skip-damaged
 		lacks hurt a link numbers
 		"$PAXFS" backup small.$method --path hurt --base hurt0 --compress $method
-		spoil small.$method 12 # it might have been cut short behind a forged manifest
+		spoil small.$method 12 # nothing proves now that the manifest is its own
 		refused "skip-damaged restores all files" restore hurt0 bad --path numbers --into lone
 		spoil hurt.$method $(($(stat -c %s hurt.$method) - 4))
 		refused "make a full backup" "$PAXFS" backup no --base bad

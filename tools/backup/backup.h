@@ -49,7 +49,6 @@ struct backup_file {
 	uint64_t size; /* without compression */
 	bool bare; /* it is only a manifest, taken out of its archive: enough for a base */
 	enum backup_state state;
-	bool lacks_start; /* its first header is damaged, so nothing proves that the manifest is its own */
 
 	/* private */
 	uint64_t manifest_at, records_at, records_end;

@@ -313,7 +313,8 @@ static int check_trailer(struct backup_file *f, const uint8_t *t, uint64_t end,
 	return 0;
 }
 
-/* Sets f->lacks_start. A decompressor of its own reads the first header, and obeys no locator. */
+/* A decompressor of its own reads the first header, and obeys no locator. Without that header, @f
+ * counts as damaged, because nothing proves that the manifest is its own. */
 static uint64_t announced_id(struct backup_file *f)
 {
 	struct backup_file start = {.name = f->name, .fd = f->fd};
@@ -321,12 +322,12 @@ static uint64_t announced_id(struct backup_file *f)
 	uint64_t id = 0;
 	struct msg why;
 
-	f->lacks_start = true;
 	if ((!f->frames || compression__open(&start, &why) == 0) &&
-	    backup__read(&start, 0, BACKUP_TAR_BLOCK, &b, NULL) == 0) {
+	    backup__read(&start, 0, BACKUP_TAR_BLOCK, &b, NULL) == 0 &&
+	    (pax__is_intact_header(b.data) || backup__is_manifest(b.data)))
 		id = pax__id_of(b.data);
-		f->lacks_start = !pax__is_intact_header(b.data) && !backup__is_manifest(b.data);
-	}
+	else
+		f->state = BACKUP_DAMAGED;
 	compression__free(start.frames);
 	buf_release(&b);
 	return id;
@@ -405,7 +406,7 @@ int backup_open(struct backup_file *f, struct backup_progress *p, struct msg *m)
 		err = read_head(f, &b, m);
 	if (err)
 		*f = unread;
-	if (err || f->lacks_start || compression__met_damage(f->frames))
+	if (err || compression__met_damage(f->frames))
 		f->state = BACKUP_DAMAGED;
 	buf_release(&b);
 	return err;

@@ -23,11 +23,11 @@ static const char restore_help[] =
 
 #define REFUSALS_SHOWN 20u
 
-/* With --path, only the selected data must be intact. */
+/* With --path, only the selected data must be intact, and all that vouches for the manifest. */
 static int refuse_damage(struct backup_args *a, struct msg *m)
 {
 	struct backup_selection needed = backup_select(a, a->files, a->count);
-	bool needs_all = !a->path || a->files[a->count - 1].lacks_start;
+	bool needs_all = !a->path || a->files[a->count - 1].state == BACKUP_DAMAGED;
 	int err, found = needs_all ? backup_check_archives(a, m) : 0;
 
 	if (needs_all && found != ERR_CORRUPT)

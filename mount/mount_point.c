@@ -53,14 +53,15 @@ static void *probe_main(void *path)
 	return is_dead ? &dead : NULL;
 }
 
-/* A dead mount fails at once, but a frozen one never answers. So a thread asks, and may stay behind. */
+/* A dead mount fails at once, but a frozen one never answers. So a thread asks, and may stay behind.
+ * It takes no signal, because the caller may later wait for one, such as SIGCHLD. */
 static bool is_dead(const char *path)
 {
 	char *copy = mem_must_strdup(path);
 	pthread_t thread;
 	void *dead = NULL;
 
-	if (thread_start("probe", THREAD_SAME_SIGNALS, probe_main, copy, &thread) != 0) {
+	if (thread_start("probe", THREAD_NO_SIGNALS, probe_main, copy, &thread) != 0) {
 		mem_free(copy);
 		return false;
 	}

@@ -223,7 +223,7 @@ test_a_full_volume() {
 	exits 1 'reached its quota' px put "$NAME/new" -f <(head -c 2M /dev/zero)
 	for last in 1 300; do # one request, and pieces
 		# shellcheck disable=SC2046 # one word for each name
-		px txn --mount "$top" -- touch "$top/half" $(seq -f "$V/new%g" $last) 2>&1 | grep 'reached its quota'
+		exits 1 'reached its quota' px txn --mount "$top" -- touch "$top/half" $(seq -f "$V/new%g" $last)
 		[ ! -e "$top/half" ]
 	done
 	chmod 600 "$V/f"

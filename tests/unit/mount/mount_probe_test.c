@@ -1,30 +1,27 @@
-/* The thread that finds out whether a mount is dead. */
-#include <signal.h>
-#include <sys/vfs.h>
+/* Whether a snapshot has the directory of -o subdir. */
+#include "mount/views/mount_views.h"
+#include "tests/lib/fs_damage.h"
 
-#include "mount/mount.h"
-#include "tests/lib/check.h"
-#include "tests/lib/wrap.h"
-
-static int blocks_sigchld = -1;
-
-WRAP(int, statfs, UNUSED const char *path, UNUSED struct statfs *out)
+FSC_CASE(a_loop_of_parents_hides_the_snapshot)
 {
-	sigset_t mask;
+	static const struct mount_options options;
+	static const struct mount_config cfg = {.options = &options};
+	static struct mount_views views;
+	static struct mount mt = {.cfg = &cfg, .views = &views};
+	struct mount_snapshot s = {.view = {.mount = &mt, .snapshot = &s, .fs = m->fs}};
 
-	pthread_sigmask(SIG_BLOCK, NULL, &mask);
-	blocks_sigchld = sigismember(&mask, SIGCHLD);
-	return 0;
+	mt.fs = m->fs;
+	mt.top = fsc_mkdir(m, FS_ROOT_INO, "d");
+	views.snapshots.named = &s;
+	TAILQ_INIT(&views.snapshots.open);
+	TAILQ_INSERT_TAIL(&views.snapshots.open, &s.view, link);
+	fsd_set_field(m, mt.top, FS_F_PARENT, mt.top);
+	CHECK_OK(mount__snapshots_probe(&mt, NULL));
+	CHECK_TRUE(s.hidden);
+	fsd_set_field(m, mt.top, FS_F_PARENT, FS_ROOT_INO);
 }
 
-/* A slow statfs outlasts the check. `paxfs txn` would then miss the end of its command. */
-static void it_takes_no_signal_of_its_caller(void)
-{
-	struct msg m;
-
-	CHECK_OK(mount_check_alive("/", &m));
-	CHECK_INT_EQ(blocks_sigchld, 1);
-}
-
-static const struct check_test tests[] = {CHECK_TEST(it_takes_no_signal_of_its_caller)};
+static const struct check_test tests[] = {
+	CHECK_TEST(a_loop_of_parents_hides_the_snapshot),
+};
 CHECK_MAIN(tests)

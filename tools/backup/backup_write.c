@@ -40,7 +40,6 @@ struct writing {
 	uint32_t format; /* of the scratch file */
 	struct fs_tree_walk *walk;
 	struct pax_writer *pax;
-	bool has_begun;	    /* the first header is written */
 	uint32_t crc;	    /* of the job's `size` bytes */
 	struct buf records; /* those that are not in the scratch file yet */
 	uint64_t spilled;
@@ -239,11 +238,10 @@ static int on_output(void *ctx, struct slice data, struct msg *m)
 	uint8_t first[BACKUP_TAR_BLOCK];
 	int err;
 
-	if (w->has_begun)
+	if (w->job->size > 0)
 		return output(w, data, m);
 	if (data.len < sizeof(first))
 		return msg_set(m, ERR_UNSUPPORTED, "libarchive has not written a header in one piece");
-	w->has_begun = true;
 	memcpy(first, data.p, sizeof(first));
 	pax__put_id(first, w->job->head.id);
 	err = output(w, slice_of(first, sizeof(first)), m);

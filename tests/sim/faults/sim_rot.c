@@ -25,6 +25,7 @@ static struct {
 	struct victim {
 		bool is;
 		bool hidden; /* it may have unreadable records that nobody has met */
+		uint64_t clean_ns; /* when a scrub found none of them any more; or 0 */
 		bool diverged[GROUPS_MAX], noted[GROUPS_MAX]; /* until an install; on its disk */
 	} victims[SIM_NODES_MAX + 1];
 } rot;
@@ -51,6 +52,8 @@ static void scrub(struct sim_node *n, const struct kv_time *t)
 			clean = false;
 		}
 	}
+	if (clean && rot.victims[n->id].hidden)
+		rot.victims[n->id].clean_ns = sim_now();
 	rot.victims[n->id].hidden &= !clean;
 }
 
@@ -323,6 +326,17 @@ static void strike_some(void)
 		strike(sim_node_any(), (enum blow)sim_below(BLOW_RECORDS + 1));
 }
 
+/* A scrub sees a mend before it is durable. A crash may undo it, and the node's note of the damage. */
+static void doubt_scrub(const struct sim_node *n, struct victim *v)
+{
+	if (!v->is)
+		v->clean_ns = 0;
+	if (!v->clean_ns || v->clean_ns >= n->up_since_ns)
+		return;
+	v->hidden = true;
+	v->clean_ns = 0;
+}
+
 static void look(void *ctx)
 {
 	(void)ctx;
@@ -330,6 +344,7 @@ static void look(void *ctx)
 		struct sim_node *n = &sim_cluster.nodes[i];
 		struct victim *v = &rot.victims[i];
 
+		doubt_scrub(n, v);
 		if (sim_node_up(n))
 			check_diverged(n, v);
 		if (sim_node_up(n) && v->hidden && sim_chance(200000))

@@ -19,7 +19,7 @@ share() { # the cluster sees nothing else of this tree
 	mkdir -p "$SHARE/tree/build/released"
 	git archive a3c23f6a packaging/helm | tar -x -C "$SHARE/tree/build/released"
 	cp -r --remove-destination --parents docs/connect/{kubernetes,containers}.md {packaging,tests}/kubernetes packaging/{helm,compose.yaml} \
-		tests/system/lib/lib.sh "$SHARE/tree"
+		tests/system/lib/{,confined_}lib.sh "$SHARE/tree"
 }
 inside() {
 	"$cluster" inside "$SHARE" ONLY="${ONLY:-}" "$@" 9>&-

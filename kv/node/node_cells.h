@@ -23,6 +23,7 @@ struct node_cells {
 	struct work_queue *writer;	      /* of state transfers; NULL before the first */
 	uint64_t wanted_ns;		      /* when an entry or a chunk last asked for cells */
 	uint64_t written;		      /* cells of a late store, as of the last account */
+	uint64_t disk_free;		      /* of `disk` and its cells, as of the last account */
 	uint64_t full_ns;		      /* when `disk` was last full */
 	bool salvages;			      /* this start has found DATADIR_SALVAGE */
 };

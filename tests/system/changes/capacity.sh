@@ -46,22 +46,9 @@ test_btrfs_takes_what_df_offers() {
 	not_overfilled
 	nothing_lost
 }
-is_trimmed() { [ "$(du -sm "$T/data/n1/blocks" | cut -f1)" -lt 48 ]; }
 test_df_counts_trimmed_cells_once() {
-	local first end
 	LD_PRELOAD=$PROG/faultio.so FAULTIO_CONTROL=$T/rules new_store 1 ext4:420
-	first=$(free_mib "$MNT")
-	put "$MNT" d0/old 96
-	echo 'delay=4000 allocate */blocks/* from=1' >"$T/rules.new"
-	mv "$T/rules.new" "$T/rules"
-	empty
-	until_true 60 is_trimmed
-	for ((end = SECONDS + 4; SECONDS < end; )); do # the node has yet to learn that the space is free
-		[ "$(free_mib "$MNT")" -le $((first + SLACK_MIB)) ] || die "df shows $(free_mib "$MNT") MiB, and $first at first"
-		pass_seconds 0.1
-	done
-	rm "$T/rules"
-	space_returns "$first"
+	df_counts_a_trim_once "$T/data/n1/blocks" "$T/rules"
 }
 flushed_at() { stat -c %.Y "$T/data/n2/peers"; }
 has_flushed_since() { [ "$(flushed_at)" != "$1" ]; }

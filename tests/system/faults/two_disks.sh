@@ -110,6 +110,10 @@ test_the_hard_disk_fills() {
 	rm "$T/hdd1/ballast"
 	writes_again
 }
+test_df_counts_trimmed_cells_once() {
+	store_on 1 8000 300
+	df_counts_a_trim_once "$T/hdd1" "$T/n1.rules"
+}
 test_block_files_cannot_grow() {
 	store_on 1 8000 300
 	bad_disk 1 "fail=ENOSPC allocate $T/hdd1/* from=1"

@@ -124,6 +124,22 @@ looks_full() { [ "$(free_mib "$1")" -le $SLACK_MIB ] || die "writes fail, and df
 space_returns() { # space_returns FIRST_MIB
 	until_true 30 offers $(($1 - $1 / 10)) || die "df shows $(free_mib "$MNT") MiB, and $1 at first"
 }
+is_trimmed() { [ "$(du -sm "$1" | cut -f1)" -lt 48 ]; }
+df_counts_a_trim_once() { # df_counts_a_trim_once BLOCKS_DIR FAULTIO_RULES: on an empty store
+	local first end i
+	first=$(free_mib "$MNT")
+	for i in {1..6}; do put "$MNT" "d0/old$i" 16; done
+	echo "delay=4000 allocate $1/* from=1" >"$2.new"
+	mv "$2.new" "$2"
+	empty
+	until_true 60 is_trimmed "$1"
+	for ((end = SECONDS + 4; SECONDS < end; )); do # the node has yet to learn that the space is free
+		[ "$(free_mib "$MNT")" -le $((first + SLACK_MIB)) ] || die "df shows $(free_mib "$MNT") MiB, and $first at first"
+		pass_seconds 0.1
+	done
+	rm "$2"
+	space_returns "$first"
+}
 fill_as_offered() { # fill_as_offered MOUNT: an empty store takes what df shows
 	local offered
 	offered=$(free_mib "$1")

@@ -1,5 +1,6 @@
 /* `paxfs backup`, and the parts that `paxfs restore` shares with it. */
 #include <stdio.h>
+#include <sys/random.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -518,9 +519,7 @@ static int conclude_backup(struct backup_args *a, struct cli_session *s, const s
 static int run_backup(struct cli_session *s, void *ctx)
 {
 	struct backup_args *a = ctx;
-	struct backup_job j = {.top = FS_ROOT_INO,
-			       .head.id = env_random(loop_env(s->loop)) | 1,
-			       .write = archive_output_write};
+	struct backup_job j = {.top = FS_ROOT_INO, .write = archive_output_write};
 	struct msg m = {""};
 	int err, rc = cli_connect(s, CLI_ANY_ROLE);
 
@@ -531,6 +530,10 @@ static int run_backup(struct cli_session *s, void *ctx)
 				 : mounted_verify(s, &a->found);
 	if (rc != CLI_OK)
 		return rc;
+	/* Whoever knows the id can forge a manifest, and tenants see outputs of env_random. */
+	if (getrandom(&j.head.id, sizeof(j.head.id), 0) != (ssize_t)sizeof(j.head.id))
+		return cli_error(CLI_FAILED, "cannot draw the backup's id: getrandom has failed");
+	j.head.id |= 1;
 	if (a->dir.path && (err = open_dir(a, s, &m)) != 0)
 		return backup_failure(a, s, err, &m);
 	j.base = a->base ? a->files : a->dir.base;

@@ -62,7 +62,7 @@ part() { # part NAME COMMAND: one test, unless COMMAND ends with a verdict
 # Of the packages for tests, these parts need a few; apt must know the others.
 # shellcheck disable=SC2016 # expanded inside
 if part deps 'apt-get update -q; ./deps.sh csi
-		apt-get install -qy --no-install-recommends libcunit1-dev dpkg-dev acl attr faketime iproute2 jq procps sqlite3
+		apt-get install -qy --no-install-recommends libcunit1-dev liblmdb-dev dpkg-dev acl attr faketime iproute2 jq procps sqlite3
 		apt-get install --simulate --no-install-recommends $(./deps.sh --check 2>&1 | sed "s/.*: //") >/dev/null' &&
 	part build 'make -sk -j$JOBS OPT=-O2 all helpers tests >/dev/null'; then
 	system='PAXFS=$PWD/build/paxfs PROG=$PWD/build/tests/system/programs timeout --foreground -k 60 600 bash tests/system'

@@ -245,9 +245,9 @@ test_the_way_back_keeps_the_keys() {
 
 test_a_forced_upgrade_keeps_the_keys() {
 	local before
-	before=$(driver get secrets -o 'jsonpath={..resourceVersion}')
+	before=$(driver get secrets -o 'jsonpath={.items[*].metadata.resourceVersion}')
 	upgrade $CLASSES --server-side=false --force-replace
-	prints "$before" driver get secrets -o 'jsonpath={..resourceVersion}'
+	prints "$before" driver get secrets -o 'jsonpath={.items[*].metadata.resourceVersion}'
 	soon is_sound
 }
 

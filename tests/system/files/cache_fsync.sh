@@ -350,7 +350,7 @@ test_a_claimed_shard_moves() {
 	shard=$(px where -o json "$S/a" | jq -er .shard_id)
 	group=$(px groups add -o json | jq -e '.groups[0].group')
 	saver_start
-	px shards move "$shard" "$group" --wait
+	px shards move "$shard" "$group" --wait --timeout 60s # on a slow processor, the saver delays answers
 	no_save_is_lost
 	[ "$(group_of "$S/a")" = "$group" ]
 	remount

@@ -22,6 +22,10 @@ void mount__notify_before_open(struct mount *mt, fs_ino ino);
 
 /* ---- mount_pretend.c ---- */
 
+/* Before a program's LOOKUP: may the program have asked for another name? Then the answer must be
+ * ESTALE (README.md, "Renames before Linux 6.14"). May wait. */
+bool mount__name_has_drifted(struct mount *mt, struct mount_name at);
+
 enum mount_pretence {
 	PRETENCE_NONE,	  /* it is a program's request */
 	PRETENCE_REFUSED, /* *errnum is the answer, which may be 0 */

@@ -14,6 +14,8 @@
  * after any error but EINTR and ENOENT. */
 #define REFUSAL ENOMEM
 
+#define DOUBT_NS (50 * NS_PER_MS) /* the replayer may need a lock that the waiting program holds */
+
 static const struct fuse_in_header *head(void)
 {
 	return mount__request()->buf.mem;
@@ -157,6 +159,37 @@ static bool is_overtaken(const struct mount *mt, const struct replay_name *at)
 	       ((wanted && wanted->named > at->namings) || (here && here->named > at->namings));
 }
 
+/* The kernel is about to move its dentry of @node to the name @to. */
+static void note_move(const struct mount *mt, uint64_t node, struct replay_name *to)
+{
+	to->is_doubtful = mt->features.names_drift && mount__dentry_find(mt, node);
+}
+
+static struct replay_name *doubtful(const struct mount_notify *n, struct mount_name name)
+{
+	struct replay_name *at = n && n->call ? planned(n->call, name.parent, name.name) : NULL;
+
+	return at && at->is_doubtful ? at : NULL;
+}
+
+/* After ESTALE the program asks again, and that LOOKUP must not be in doubt. */
+bool mount__name_has_drifted(struct mount *mt, struct mount_name at)
+{
+	struct mount_notify *n = mt->notify;
+	struct replay_name *still;
+	uint64_t end_ns;
+
+	if (mount__view() || !doubtful(n, at))
+		return false;
+	end_ns = env_mono_ns(loop_env(mt->loop)) + DOUBT_NS;
+	while (doubtful(n, at) && fiber_cond_wait(&n->progress, end_ns) == 0)
+		continue;
+	still = doubtful(n, at);
+	if (still)
+		still->is_doubtful = false;
+	return !mount__name_in_use(mount__request(), at.name);
+}
+
 /* Nothing waits between the last check and the answer. */
 static void answer_lookup(fuse_req_t req, struct replay_call *c, struct replay_name *at)
 {
@@ -174,6 +207,8 @@ static void answer_lookup(fuse_req_t req, struct replay_call *c, struct replay_n
 	name = (struct mount_name){at->dir, at->name};
 	at->was_asked = at->is_true = true;
 	if (!replay_is_dummy(at->dir)) {
+		if (mount__dentry_find(mt, at->node) != mount__dentry_named(mt, name))
+			note_move(mt, at->node, at);
 		mount__dentry_answer(mt, name, is_real ? 0 : ERR_NOT_FOUND, &a);
 		mount__notify_found(mt, name, a.ino);
 	}
@@ -215,6 +250,10 @@ static void answer_change(fuse_req_t req, struct replay_call *c, const struct re
 	}
 	if (at != c->names && !replay_is_dummy(c->names[0].dir))
 		to = (struct mount_name){c->names[0].dir, c->names[0].name};
+	if (to.parent)
+		note_move(mt, at->node, &c->names[0]);
+	if (c->verb == REPLAY_EXCHANGE)
+		note_move(mt, c->names[0].node, &c->names[1]);
 	mount__names_moved(mt, (struct mount_name){at->dir, at->name}, to, c->verb == REPLAY_EXCHANGE);
 	mount__dentry_moved(mt, (struct mount_name){at->dir, at->name}, to, c->verb == REPLAY_EXCHANGE);
 	fuse_reply_err(req, 0);

@@ -21,6 +21,7 @@
 struct replay { /* one try */
 	struct mount_notify *notify;
 	const struct fs_event *event;
+	const struct fs_event_name *moved; /* for touch_moved */
 	unsigned tries;
 	int err; /* of the store */
 };
@@ -296,15 +297,37 @@ static int replay_deleted(struct replay *r, struct replay_call *c)
 	return e->has_moved ? reach_hidden(r, &c->names[0]) : 0;
 }
 
+/* Where names drift, a call that asks for the old name could get the moved dentry. */
+static bool moves_dentry(const struct mount_notify *n, const struct fs_event_name *at)
+{
+	return !n->mount->features.names_drift || S_ISDIR(at->type);
+}
+
+/* IN_MOVE_SELF for a file that had a dummy in its rename. No program finds these two names. */
+static int touch_moved(struct replay *r)
+{
+	struct replay_call c = {REPLAY_RENAME, .decides = true};
+	int errnum = reach_hidden(r, &c.names[1]);
+
+	c.names[0] = (struct replay_name){1, c.names[1].dir, "moved", .is_true = true};
+	c.names[1].node = r->moved->ino;
+	c.names[1].type = r->moved->type;
+	errnum = errnum ? errnum : call(r, &c);
+	if (!errnum) /* ENOENT drops the new dentry, which would hold back IN_DELETE_SELF */
+		(void)enter(r, &(struct replay_name){1, c.names[0].dir, "moved", .is_true = true});
+	return errnum;
+}
+
 static int replay_renamed(struct replay *r, struct replay_call *c)
 {
 	const struct fs_event *e = r->event;
 	unsigned slot = e->from.dir != e->at.dir;
 
 	c->verb = e->kind == FS_EVENT_RENAMED ? REPLAY_RENAME : REPLAY_EXCHANGE;
-	c->names[0] = c->verb == REPLAY_RENAME ? former(r->notify, e)
-					       : present(r->notify, 0, &e->at, true);
-	c->names[1] = present(r->notify, slot, &e->from, true);
+	c->names[0] = c->verb == REPLAY_RENAME
+			      ? former(r->notify, e)
+			      : present(r->notify, 0, &e->at, moves_dentry(r->notify, &e->at));
+	c->names[1] = present(r->notify, slot, &e->from, moves_dentry(r->notify, &e->from));
 	c->names[0].is_lost = c->names[1].is_lost = true;
 	return slot ? reach(r, slot, e->from.dir) : 0;
 }
@@ -396,6 +419,14 @@ static int try_often(struct replay *r, int (*how)(struct replay *r))
 	return errnum;
 }
 
+static int tell_moved(struct replay *r, const struct fs_event_name *at)
+{
+	r->moved = at;
+	if (moves_dentry(r->notify, at) || !replay_kernel_has(r->notify->mount, at->ino))
+		return 0;
+	return try_often(r, touch_moved);
+}
+
 /* A watch keeps its inode in the kernel. */
 static bool may_be_watched(const struct mount_notify *n, const struct fs_event *e)
 {
@@ -428,6 +459,9 @@ static int replay_one(struct mount_notify *n, const struct fs_event *e)
 
 		errnum = try_often(&r, replay_weakly);
 		errnum = first == IN_USE ? errnum : first;
+	} else if (!errnum && e->from.dir && fs_tracker_event_take(n->tracker)) {
+		errnum = tell_moved(&r, &e->from);
+		errnum = errnum || e->kind != FS_EVENT_EXCHANGED ? errnum : tell_moved(&r, &e->at);
 	}
 	if (errnum && errnum != ENOENT && errnum != IN_USE && !r.err)
 		note_failure(n, e, errnum);

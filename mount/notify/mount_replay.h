@@ -53,6 +53,7 @@ struct replay_name {
 	uint64_t searches; /* as of that verdict */
 	uint64_t namings; /* of a step to a directory: mount_dentries.namings before its plan */
 	bool was_asked;
+	_Atomic bool is_doubtful; /* an answer moves a directory here, and names drift */
 };
 
 struct replay_call {

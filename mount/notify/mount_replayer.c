@@ -8,6 +8,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
@@ -118,6 +119,14 @@ static int act(struct replayer *r, const struct replay_call *c)
 	}
 }
 
+/* The mount refuses this request, but has by then read all that came before it. */
+static void pass_queue(const struct replayer *r)
+{
+	struct statfs unused;
+
+	(void)syscall(SYS_fstatfs, r->root, &unused);
+}
+
 /* The mount point may be read-only. Nobody else sees the clone. */
 static int open_root(struct replayer *r)
 {
@@ -151,6 +160,8 @@ static void *replayer_main(void *arg)
 	r->errnum = has_own_table ? open_root(r) : errno;
 	for (await(&r->go); r->call->verb != REPLAY_END; await(&r->go)) {
 		r->call->errnum = r->errnum ? r->errnum : act(r, r->call);
+		if (r->call->names[0].is_doubtful || r->call->names[1].is_doubtful)
+			pass_queue(r);
 		sem_post(&r->done);
 	}
 	if (has_own_table)

@@ -263,6 +263,14 @@ renames_beside_replays() { # renames_beside_replays OPTIONS
 }
 test_a_replay_undoes_no_rename() { renames_beside_replays rw; }
 
+calls_beside_replays() { # calls_beside_replays files|directories
+	new_tree
+	"$PROG/replayrace" "$1" 4 "$W" "$S" "$(server_of "$ANCHOR")" >&3
+	no_replay_failed
+}
+test_no_call_finds_a_files_old_name() { calls_beside_replays files; }
+test_no_call_finds_a_directorys_old_name() { calls_beside_replays directories; }
+
 test_a_limit_on_file_sizes_ends_no_mount() {
 	ulimit -f 1048576
 	new_tree
@@ -277,6 +285,8 @@ test_a_log_rotates_while_it_is_open() {
 	exec 5<"$S/log"
 	mv "$W/log" "$W/log.1"
 	hears 'MOVED_FROM ./log' 'MOVED_TO ./log.1'
+	[ "$(cat <&5)" = line ]
+	printf '6.14\n%s\n' "$(uname -r)" | sort -CV || { skip "the new name in /proc needs Linux 6.14" && return; }
 	[ "$(readlink /proc/self/fd/5)" = "$S/log.1" ]
 }
 

@@ -23,6 +23,16 @@ static void either_sign_means_late_write_back(void)
 	CHECK_TRUE(mount_features_of(&e).writes_late);
 }
 
+static void names_drift_before_linux_6_14(void)
+{
+	struct mount_evidence e = linux_7_3();
+
+	e.minor = 42;
+	CHECK_FALSE(mount_features_of(&e).names_drift);
+	e.minor = 41;
+	CHECK_TRUE(mount_features_of(&e).names_drift);
+}
+
 static void a_backport_counts(void)
 {
 	struct mount_evidence e = linux_7_3();
@@ -59,6 +69,7 @@ static void the_limit_for_users_lowers_the_background(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(either_sign_means_late_write_back),
+	CHECK_TEST(names_drift_before_linux_6_14),
 	CHECK_TEST(a_backport_counts),
 	CHECK_TEST(rhel_8_and_linux_5_10_are_too_old),
 	CHECK_TEST(the_limit_for_users_lowers_the_background),

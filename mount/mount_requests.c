@@ -203,8 +203,25 @@ static void run_operation(struct mount_request *r)
 		mount__view_done(r->view, &r->use);
 }
 
+/* Where names drift, a LOOKUP has the start of its dentry's new name, and the length of the old one.
+ * If the new name is longer, this ends the text and returns true. */
+static bool mend_cut_name(struct mount_request *r)
+{
+	const struct fuse_in_header *h = r->buf.mem;
+	char *last = (char *)r->buf.mem + r->buf.size - 1;
+
+	if (h->opcode != FUSE_LOOKUP || *last == '\0')
+		return false;
+	*last = '\0';
+	return true;
+}
+
 static enum mount_route route(struct mount_request *r, int *errnum)
 {
+	if (mend_cut_name(r)) {
+		*errnum = ESTALE; /* the kernel then asks for the program's name */
+		return ROUTE_REFUSED;
+	}
 	switch (mount__pretence(r, errnum)) {
 	case PRETENCE_REFUSED: return ROUTE_REFUSED;
 	case PRETENCE_ANSWER:

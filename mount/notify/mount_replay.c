@@ -303,7 +303,7 @@ static bool moves_dentry(const struct mount_notify *n, const struct fs_event_nam
 	return !n->mount->features.names_drift || S_ISDIR(at->type);
 }
 
-/* IN_MOVE_SELF for a file that had a dummy in its rename. No program finds these two names. */
+/* IN_MOVE_SELF for a file whose rename gets a dummy. No program finds these two names. */
 static int touch_moved(struct replay *r)
 {
 	struct replay_call c = {REPLAY_RENAME, .decides = true};
@@ -419,14 +419,6 @@ static int try_often(struct replay *r, int (*how)(struct replay *r))
 	return errnum;
 }
 
-static int tell_moved(struct replay *r, const struct fs_event_name *at)
-{
-	r->moved = at;
-	if (moves_dentry(r->notify, at) || !replay_kernel_has(r->notify->mount, at->ino))
-		return 0;
-	return try_often(r, touch_moved);
-}
-
 /* A watch keeps its inode in the kernel. */
 static bool may_be_watched(const struct mount_notify *n, const struct fs_event *e)
 {
@@ -446,6 +438,20 @@ static void note_failure(struct mount_notify *n, const struct fs_event *e, int e
 			 n->mount->cfg->mountpoint, e->at.name, strerror(errnum));
 }
 
+/* It comes before the rename. So an upgrade between the two does not lose it, and a watch that a
+ * program adds after IN_MOVED_TO does not get it. */
+static void tell_moved(struct replay *r, const struct fs_event_name *at)
+{
+	int errnum;
+
+	if (moves_dentry(r->notify, at) || !replay_kernel_has(r->notify->mount, at->ino))
+		return;
+	r->moved = at;
+	errnum = try_often(r, touch_moved);
+	if (errnum && !r->err)
+		note_failure(r->notify, r->event, errnum);
+}
+
 /* ENOENT: the directory has left the mount, and its watchers will hear of that. */
 static int replay_one(struct mount_notify *n, const struct fs_event *e)
 {
@@ -453,15 +459,16 @@ static int replay_one(struct mount_notify *n, const struct fs_event *e)
 	int errnum;
 
 	stop_closer(n);
+	if (e->from.dir)
+		tell_moved(&r, &e->from);
+	if (e->kind == FS_EVENT_EXCHANGED)
+		tell_moved(&r, &e->at);
 	errnum = try_often(&r, replay_exactly);
 	if (errnum && errnum != ENOENT && !r.err) {
 		int first = errnum;
 
 		errnum = try_often(&r, replay_weakly);
 		errnum = first == IN_USE ? errnum : first;
-	} else if (!errnum && e->from.dir && fs_tracker_event_take(n->tracker)) {
-		errnum = tell_moved(&r, &e->from);
-		errnum = errnum || e->kind != FS_EVENT_EXCHANGED ? errnum : tell_moved(&r, &e->at);
 	}
 	if (errnum && errnum != ENOENT && errnum != IN_USE && !r.err)
 		note_failure(n, e, errnum);

@@ -36,11 +36,13 @@ static long now_us(void)
 	return t.tv_sec * 1000000 + t.tv_nsec / 1000;
 }
 
+/* A request for a name that drifts to a longer one lacks its last bytes. */
 static const char *name_of(int pair, int side)
 {
 	static char names[2][16];
 
-	(void)snprintf(names[side], sizeof(names[side]), "%d%c", FIRST_NAME + pair, 'a' + side);
+	(void)snprintf(names[side], sizeof(names[side]), "%d%c%s", FIRST_NAME + pair, 'a' + side,
+		       side && pair % 3 == 0 ? ".old" : "");
 	return names[side];
 }
 

@@ -72,7 +72,7 @@ test_write_beside_truncations() { on_two write_beside_truncations; }
 test_direct_writes_beside_stores() { on_one direct_writes_beside_stores; }
 test_edges_of_a_hole() {
 	on_one hole_beside_stores
-	printf '6.16\n%s\n' "$(uname -r)" | sort -CV || { skip "its second half needs Linux 6.16" && return; }
+	linux_is_at_least 6.16 || { skip "its second half needs Linux 6.16" && return; }
 	on_one read_beside_a_hole
 }
 test_mappings_in_a_transaction() { in_a_transaction copy_beside_stores "$MNT2"; }
@@ -168,7 +168,7 @@ test_remount() {
 map_appended() { printf 'append a %s\nmap a x\n' "$1/appended" | "$PROG/fdplay" | tail -n 1; }
 test_nodirectmmap_is_as_before_linux_6_6() {
 	local here=ok
-	printf '6.6\n%s\n' "$(uname -r)" | sort -CV || here=ENODEV
+	linux_is_at_least 6.6 || here=ENODEV
 	echo text >"$MNT/appended"
 	[ "$(map_appended "$MNT")" = $here ]
 	mount3 nodirectmmap

@@ -4,7 +4,7 @@
 . "$(dirname "$0")/../lib/csi_lib.sh"
 
 kernel_maps_ids() {
-	printf '6.12\n%s\n' "$(uname -r)" | sort -CV && return
+	linux_is_at_least 6.12 && return
 	skip "id-mapped FUSE mounts need Linux 6.12"
 	return 1
 }

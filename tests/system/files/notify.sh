@@ -286,7 +286,7 @@ test_a_log_rotates_while_it_is_open() {
 	mv "$W/log" "$W/log.1"
 	hears 'MOVED_FROM ./log' 'MOVED_TO ./log.1'
 	[ "$(cat <&5)" = line ]
-	printf '6.14\n%s\n' "$(uname -r)" | sort -CV || { skip "the new name in /proc needs Linux 6.14" && return; }
+	linux_is_at_least 6.14 || { skip "the new name in /proc needs Linux 6.14" && return; }
 	[ "$(readlink /proc/self/fd/5)" = "$S/log.1" ]
 }
 

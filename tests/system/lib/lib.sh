@@ -33,6 +33,7 @@ die() {
 	echo "FAILED: $*" >&2
 	return 1
 }
+linux_is_at_least() { printf '%s\n%s\n' "$1" "$(uname -r)" | sort -CV; }
 
 # Reads from a pipe that stays silent. It starts no process: so `$!` stays, and a killed caller leaves no child
 # that holds a mount. The pipe is open only during the read.

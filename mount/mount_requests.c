@@ -208,11 +208,10 @@ static void run_operation(struct mount_request *r)
 static bool mend_cut_name(struct mount_request *r)
 {
 	const struct fuse_in_header *h = r->buf.mem;
-	char *last = (char *)r->buf.mem + r->buf.size - 1;
 
-	if (h->opcode != FUSE_LOOKUP || *last == '\0')
+	if (h->opcode != FUSE_LOOKUP || memchr(h + 1, '\0', r->buf.size - sizeof(*h)))
 		return false;
-	*last = '\0';
+	((char *)r->buf.mem)[r->buf.size - 1] = '\0';
 	return true;
 }
 

@@ -233,10 +233,8 @@ static bool is_as_planned(const struct mount *mt, const struct replay_name *at)
 
 static bool decides(const struct mount *mt, struct replay_call *c, const struct replay_name *at)
 {
-	bool is_hidden = replay_is_dummy(c->names[0].dir) && replay_is_dummy(c->names[1].dir);
-
 	return c->decides && at == &c->names[c->names[1].dir != 0] && is_as_planned(mt, &c->names[0]) &&
-	       is_as_planned(mt, at) && (is_hidden || fs_tracker_event_take(mt->notify->tracker));
+	       is_as_planned(mt, at) && fs_tracker_event_take(mt->notify->tracker);
 }
 
 /* The mount's records follow the kernel's names. @at is the source of a rename. */

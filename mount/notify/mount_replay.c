@@ -438,37 +438,41 @@ static void note_failure(struct mount_notify *n, const struct fs_event *e, int e
 			 n->mount->cfg->mountpoint, e->at.name, strerror(errnum));
 }
 
-/* It comes before the rename. So an upgrade between the two does not lose it, and a watch that a
- * program adds after IN_MOVED_TO does not get it. */
-static void tell_moved(struct replay *r, const struct fs_event_name *at)
+static bool needs_move_self(const struct mount_notify *n, const struct fs_event_name *at)
+{
+	return at->dir && !moves_dentry(n, at) && replay_kernel_has(n->mount, at->ino);
+}
+
+/* The first try stays in the batch of the rename, so that no upgrade comes between the two. */
+static int tell_moved(struct replay *r, const struct fs_event_name *at)
 {
 	int errnum;
 
-	if (moves_dentry(r->notify, at) || !replay_kernel_has(r->notify->mount, at->ino))
-		return;
 	r->moved = at;
-	errnum = try_often(r, touch_moved);
-	if (errnum && !r->err)
-		note_failure(r->notify, r->event, errnum);
+	r->tries = 0;
+	errnum = r->notify->replayer ? touch_moved(r) : EAGAIN;
+	return errnum == EAGAIN ? try_often(r, touch_moved) : errnum;
 }
 
 /* ENOENT: the directory has left the mount, and its watchers will hear of that. */
 static int replay_one(struct mount_notify *n, const struct fs_event *e)
 {
 	struct replay r = {n, e, .err = 0};
+	/* Asked before the rename: a watcher may fetch the inode as soon as it hears IN_MOVED_TO. */
+	bool tells_from = needs_move_self(n, &e->from);
+	bool tells_at = e->kind == FS_EVENT_EXCHANGED && needs_move_self(n, &e->at);
 	int errnum;
 
 	stop_closer(n);
-	if (e->from.dir)
-		tell_moved(&r, &e->from);
-	if (e->kind == FS_EVENT_EXCHANGED)
-		tell_moved(&r, &e->at);
 	errnum = try_often(&r, replay_exactly);
 	if (errnum && errnum != ENOENT && !r.err) {
 		int first = errnum;
 
 		errnum = try_often(&r, replay_weakly);
 		errnum = first == IN_USE ? errnum : first;
+	} else if (!errnum && (tells_from || tells_at) && fs_tracker_event_take(n->tracker)) {
+		errnum = tells_from ? tell_moved(&r, &e->from) : 0;
+		errnum = tells_at && !errnum ? tell_moved(&r, &e->at) : errnum;
 	}
 	if (errnum && errnum != ENOENT && errnum != IN_USE && !r.err)
 		note_failure(n, e, errnum);

@@ -59,7 +59,7 @@ struct replay_name {
 struct replay_call {
 	enum replay_verb verb;
 	struct replay_name names[2]; /* the second has dir 0 unless the verb needs it */
-	bool decides;		     /* it changes names, and tells the event unless both are hidden */
+	bool decides;		     /* its success tells the tracker's event */
 	struct fs_attr attrs[REPLAY_ATTRS];
 	uint32_t attr_count;
 	uint64_t changes; /* mount.pages.changes before they were read */

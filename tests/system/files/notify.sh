@@ -97,13 +97,14 @@ test_a_remount_keeps_the_events() {
 test_the_watcher_of_a_file_hears_of_it() {
 	new_tree
 	echo one >"$W/file"
-	listen events "$S" file
+	listen events "$S" file .
 	echo two >>"$W/file"
 	hears 'MODIFY file' 'CLOSE_WRITE,CLOSE file'
 	chmod 600 "$W/file"
 	hears 'ATTRIB file'
 	mv "$W/file" "$W/renamed"
-	hears 'MOVE_SELF file'
+	hears 'MOVE_SELF file' 'MOVED_TO ./renamed'
+	[ "$(grep -o '^MOVE[A-Z_]*' "$T/events" | xargs)" = 'MOVED_FROM MOVED_TO MOVE_SELF' ]
 	rm "$W/renamed"
 	hears 'DELETE_SELF file'
 }

@@ -451,7 +451,13 @@ static int tell_moved(struct replay *r, const struct fs_event_name *at)
 	r->moved = at;
 	r->tries = 0;
 	errnum = r->notify->replayer ? touch_moved(r) : EAGAIN;
-	return errnum == EAGAIN ? try_often(r, touch_moved) : errnum;
+	if (errnum == EAGAIN)
+		errnum = try_often(r, touch_moved);
+	while (r->err == ERR_TIMEOUT) { /* the rename is told, so no later round would repeat this */
+		r->err = 0;
+		errnum = try_often(r, touch_moved);
+	}
+	return errnum;
 }
 
 /* ENOENT: the directory has left the mount, and its watchers will hear of that. */

@@ -12,15 +12,18 @@ MNT ?= ./run/mnt
 NODES ?=
 GROUPS ?=
 MOUNT_OPTIONS ?=
+# paxfs is written in C23, and needs GCC 16 or clang 22. kind_of gives gcc or clang, or nothing for an older compiler.
+kind_of = $(shell printf '#if __clang_major__ >= 22\nclang\n#elif __GNUC__ >= 16\ngcc\n#endif\n' | $(1) -E -P - 2>/dev/null)
 ifeq ($(origin CC),default)
-CC := gcc
+CC := $(if $(call kind_of,gcc),gcc,clang-22)
 endif
+CC_KIND := $(call kind_of,$(CC))
 V ?= 0
 Q := $(if $(filter 1,$(V)),,@)
 OPT ?= -O2 -g
 SAN ?=
 
-WARN := -std=c11 -Wall -Wextra -Wpedantic -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wvla \
+WARN := -std=c23 -Wall -Wextra -Wpedantic -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wvla \
 	-Wformat=2 -Wundef -Wcast-align -Wlogical-op -Wduplicated-cond -Wnull-dereference \
 	-Wimplicit-fallthrough=5 -Werror
 # clang lacks three of them. Unlike gcc, it would refuse wrappers of vprintf(), short initialisers,
@@ -36,9 +39,16 @@ CFLAGS += $(OPT) $(WARN) $(HARDEN) -fno-omit-frame-pointer $(SAN)
 # A variable that nobody initialised then holds the same wild value on every machine.
 CFLAGS += $(if $(findstring -fsanitize,$(SAN)),-ftrivial-auto-var-init=pattern)
 CONVERSION := -Wconversion
-ifneq ($(findstring clang,$(shell $(CC) --version 2>/dev/null)),)
+ifeq ($(CC_KIND),gcc)
+# Without it, `= {0}` clears only the first member of a union, and may leave out padding.
+CFLAGS += -fzero-init-padding-bits=all
+else ifeq ($(CC_KIND),clang)
 WARN := $(WARN_clang)
 CONVERSION := $(CONVERSION_clang)
+else
+# Only a target that compiles expands this, so `make up` can install a compiler first.
+CFLAGS += $(error paxfs needs GCC 16 or clang 22, but CC=$(CC) is older or missing. \
+	Run sudo ./deps.sh build, and leave CC unset)
 endif
 LDFLAGS += $(SAN) -pie -Wl,--as-needed,-z,relro,-z,now,-z,noexecstack
 
@@ -259,7 +269,7 @@ ubsan: ## The unit tests with UndefinedBehaviorSanitizer
 		SAN="-fsanitize=undefined -fno-sanitize-recover=undefined" test-unit
 
 TSAN_BUILD = --no-print-directory BUILD=$(BUILD)-tsan OPT="-Og -g1 -w" SAN=-fsanitize=thread
-# The runtime of gcc 12 cannot start on kernels that randomise addresses with more than 28 bits.
+# The runtime may not start on kernels that randomise addresses with more than 28 bits.
 TSAN_RUN := setarch -R
 THREADED := base_fiber base_logger cell_store net_loop wal_append wal_dir wal_fail kv_engine_blobs kv_engine_held \
 	kv_engine_figures kv_warm kv_node_cold net_offload net_work_queue
@@ -280,7 +290,7 @@ coverage: ## Line coverage of the unit tests, per folder
 .PHONY: format
 FILES ?= $(shell git diff --name-only HEAD -- '*.c' '*.h')
 format: ## clang-format on FILES="..." (default: the C files changed since the last commit)
-	$(if $(FILES),clang-format -i $(FILES),@echo "no changed C files")
+	$(if $(FILES),clang-format-22 -i $(FILES),@echo "no changed C files")
 
 # ---- running and installing ----
 

@@ -18,7 +18,7 @@ packages=(
 packages_dist=(g++ liblzma-dev libutf8proc-dev)
 packages_csi=(libnghttp2-dev libprotobuf-c-dev protobuf-c-compiler libcurl4-openssl-dev dpkg-dev mmdebstrap)
 packages_test=(
-	clang libclang-rt-dev clang-tidy cppcheck lintian tmux
+	clang-22 libclang-rt-22-dev clang-tidy-22 cppcheck lintian tmux
 	libcunit1-dev liblmdb-dev shellcheck spin sqlite3 jq acl attr libcap2-bin rsync iproute2 procps faketime strace
 	chromium chromium-driver libarchive-tools zstd systemd-container
 	inotify-tools curl prometheus e2fsprogs xfsprogs btrfs-progs time mkdocs
@@ -31,6 +31,9 @@ die() {
 	exit 1
 }
 
+# paxfs needs GCC 16 or clang 22. Debian 12 and 13 offer only the second.
+gcc_version=$(gcc -dumpversion 2>/dev/null) || gcc_version=0
+[ "${gcc_version%%.*}" -ge 16 ] || packages+=(clang-22)
 [[ ${1:-} != @(dist|full) ]] || packages+=("${packages_dist[@]}")
 [[ ${1:-} = @(build|dist) ]] || packages+=("${packages_csi[@]}")
 [[ ${1:-} = @(build|dist|csi) ]] || packages+=("${packages_test[@]}")

@@ -2,8 +2,6 @@
 #ifndef PAXFS_BASE_ADDRESS_LIST_H
 #define PAXFS_BASE_ADDRESS_LIST_H
 
-#include <stdbool.h>
-
 #include "base/limits.h"
 
 bool address_list_next(const char **rest, char out[ADDRESS_SIZE_MAX]); /* by parse_list_next() */

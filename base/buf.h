@@ -6,7 +6,6 @@
 #ifndef PAXFS_BASE_BUF_H
 #define PAXFS_BASE_BUF_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

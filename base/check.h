@@ -4,7 +4,7 @@
 #ifndef PAXFS_BASE_CHECK_H
 #define PAXFS_BASE_CHECK_H
 
-_Noreturn void check_failed(const char *file, int line, const char *func, const char *what);
+[[noreturn]] void check_failed(const char *file, int line, const char *func, const char *what);
 
 #define CHECK(cond)                                                                                \
 	do {                                                                                       \

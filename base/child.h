@@ -3,7 +3,6 @@
 #define PAXFS_BASE_CHILD_H
 
 #include <signal.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Each of the three is a descriptor, which stays the caller's, or one of the constants. */

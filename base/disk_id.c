@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <linux/btrfs.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>

@@ -6,7 +6,6 @@
 #ifndef PAXFS_BASE_ENV_H
 #define PAXFS_BASE_ENV_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct env_timer {

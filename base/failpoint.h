@@ -14,7 +14,6 @@
 #ifndef PAXFS_BASE_FAILPOINT_H
 #define PAXFS_BASE_FAILPOINT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* X(name, roles, trigger, what is then on disk, or sent)

@@ -7,7 +7,6 @@
 #ifndef PAXFS_BASE_FIBER_H
 #define PAXFS_BASE_FIBER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,8 +2,6 @@
 #ifndef PAXFS_BASE_FILE_H
 #define PAXFS_BASE_FILE_H
 
-#include <stdbool.h>
-
 #include "base/slice.h"
 
 struct file_replace_options {

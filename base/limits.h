@@ -53,14 +53,14 @@
 #define FIBER_STACK_SIZE    (128u * 1024u)
 #define FIBER_IDLE_MAX      256u /* ended fibers kept with their stacks, per scheduler */
 
-_Static_assert(COMMAND_SIZE_MAX > WRITE_SIZE_MAX + 256u * 1024u,
-	       "a full write with its keys and headers is one command");
-_Static_assert(ENTRY_SIZE_MAX >= 2 * COMMAND_SIZE_MAX, "an entry holds any command");
-_Static_assert(FRAME_SIZE_MAX >= ENTRY_SIZE_MAX + 65536u, "a frame holds any entry");
-_Static_assert(REPLY_SIZE_MAX + 65536u <= FRAME_SIZE_MAX, "a frame holds any reply");
-_Static_assert(WRITE_SIZE_MAX / BLOCK_SIZE + 16u <= TXN_MUTS_MAX, "a full write fits");
-_Static_assert(STRIPE_SIZE % BLOCK_SIZE == 0, "a block never straddles stripes");
-_Static_assert(FS_XATTR_SIZE_MAX <= VALUE_SIZE_MAX, "an xattr is one value");
-_Static_assert(PAXOS_PAGE_BYTES <= FRAME_SIZE_MAX / 2, "a page fits a frame");
+static_assert(COMMAND_SIZE_MAX > WRITE_SIZE_MAX + 256u * 1024u,
+	      "a full write with its keys and headers is one command");
+static_assert(ENTRY_SIZE_MAX >= 2 * COMMAND_SIZE_MAX, "an entry holds any command");
+static_assert(FRAME_SIZE_MAX >= ENTRY_SIZE_MAX + 65536u, "a frame holds any entry");
+static_assert(REPLY_SIZE_MAX + 65536u <= FRAME_SIZE_MAX, "a frame holds any reply");
+static_assert(WRITE_SIZE_MAX / BLOCK_SIZE + 16u <= TXN_MUTS_MAX, "a full write fits");
+static_assert(STRIPE_SIZE % BLOCK_SIZE == 0, "a block never straddles stripes");
+static_assert(FS_XATTR_SIZE_MAX <= VALUE_SIZE_MAX, "an xattr is one value");
+static_assert(PAXOS_PAGE_BYTES <= FRAME_SIZE_MAX / 2, "a page fits a frame");
 
 #endif

@@ -7,7 +7,6 @@
 #include <signal.h>
 #include <stdarg.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -302,7 +301,7 @@ void logger_write_limited(struct logger_limit *l, unsigned per_s, enum log_level
 	errno = saved;
 }
 
-_Noreturn void logger_die(const char *fmt, ...)
+[[noreturn]] void logger_die(const char *fmt, ...)
 {
 	va_list ap;
 

@@ -50,6 +50,6 @@ void logger_write_limited(struct logger_limit *l, unsigned per_s, enum log_level
 #define log_error(...) logger_write(LOG_ERROR_, __VA_ARGS__)
 
 /* One log line, then abort(): for states that must not be (disk write failed, divergence). */
-_Noreturn void logger_die(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+[[noreturn]] void logger_die(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
 #endif

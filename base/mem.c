@@ -2,7 +2,6 @@
 
 #include <stdarg.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,7 +13,7 @@
 static atomic_ulong fail_countdown;
 static atomic_bool fail_must, counting;
 static atomic_long live;
-static _Thread_local int paused;
+static thread_local int paused;
 
 void mem_fail_nth(unsigned long n)
 {

@@ -9,7 +9,6 @@
 #ifndef PAXFS_BASE_MEM_H
 #define PAXFS_BASE_MEM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define MEM_OVERHEAD 16u /* bytes that the allocator adds to a block, on average: for budgets */

@@ -3,7 +3,6 @@
 #ifndef PAXFS_BASE_PARSE_H
 #define PAXFS_BASE_PARSE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/msg.h"

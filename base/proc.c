@@ -301,7 +301,7 @@ static bool yama_allows_tracing(void)
 
 bool proc_may_trace(void)
 {
-	static _Thread_local bool is_known, may_trace;
+	static thread_local bool is_known, may_trace;
 
 	if (!is_known)
 		may_trace = yama_allows_tracing();

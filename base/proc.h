@@ -3,7 +3,6 @@
 #define PAXFS_BASE_PROC_H
 
 #include <dirent.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

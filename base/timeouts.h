@@ -12,8 +12,8 @@
 #define CLAIMS_SESSION_NS (10 * NS_PER_S) /* others wait so long for the claims of a dead mount */
 
 /* An eighth is left for clocks that run faster. */
-_Static_assert(CLAIM_TRUST_NS <= CLAIM_GRACE_NS / 8 * 7, "an evicted mount gives no stale answer");
-_Static_assert(CLAIM_TRUST_NS <= RESCUE_WAIT_NS / 8 * 7, "no mount trusts a claim after a rescue");
-_Static_assert(LEADER_LEASE_NS <= RESCUE_WAIT_NS / 8 * 7, "no old leader reads after a rescue");
+static_assert(CLAIM_TRUST_NS <= CLAIM_GRACE_NS / 8 * 7, "an evicted mount gives no stale answer");
+static_assert(CLAIM_TRUST_NS <= RESCUE_WAIT_NS / 8 * 7, "no mount trusts a claim after a rescue");
+static_assert(LEADER_LEASE_NS <= RESCUE_WAIT_NS / 8 * 7, "no old leader reads after a rescue");
 
 #endif

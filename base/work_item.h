@@ -3,8 +3,6 @@
 #ifndef PAXFS_BASE_WORK_ITEM_H
 #define PAXFS_BASE_WORK_ITEM_H
 
-#include <stdbool.h>
-
 #include "base/list.h"
 
 struct work_item {

@@ -22,7 +22,7 @@ static inline uint64_t pattern_mix(uint64_t x)
  * of 8. */
 static inline const void *pattern(uint64_t seed, size_t offset, size_t len)
 {
-	static _Alignas(4096) uint64_t words[PATTERN_WORDS];
+	static alignas(4096) uint64_t words[PATTERN_WORDS];
 	uint64_t first = pattern_mix(seed + 1) + offset / 8;
 
 	for (size_t i = 0; i * 8 < len; i++)

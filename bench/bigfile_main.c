@@ -2,7 +2,6 @@
  * before TO. The data does not compress, and no two pages are equal. */
 #include <err.h>
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,7 +13,7 @@
 #define PAGES (MIB / PAGE)
 
 /* The kernel would split a call with an unaligned buffer in two. */
-static _Alignas(PAGE) int64_t data[PAGES][PAGE / sizeof(int64_t)];
+static alignas(PAGE) int64_t data[PAGES][PAGE / sizeof(int64_t)];
 
 static void write_mib(int fd, int64_t mib)
 {

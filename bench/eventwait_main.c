@@ -21,7 +21,7 @@
 
 static void await_creation(int fd, const char *name)
 {
-	_Alignas(struct inotify_event) char bytes[sizeof(struct inotify_event) + NAME_MAX + 1];
+	alignas(struct inotify_event) char bytes[sizeof(struct inotify_event) + NAME_MAX + 1];
 	struct pollfd ready = {.fd = fd, .events = POLLIN};
 
 	if (poll(&ready, 1, TIMEOUT_MS) != 1 || read(fd, bytes, sizeof(bytes)) <= 0)

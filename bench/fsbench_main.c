@@ -21,7 +21,6 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <limits.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -551,7 +550,7 @@ static void op_stat_path(const char *dir, size_t i)
 
 static void op_write_mib(const char *dir, size_t i)
 {
-	static _Alignas(BLOCK) uint64_t data[MIB / 8]; /* the kernel splits an unaligned call */
+	static alignas(BLOCK) uint64_t data[MIB / 8]; /* the kernel splits an unaligned call */
 
 	(void)dir;
 	if (i == 0)

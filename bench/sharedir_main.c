@@ -23,7 +23,7 @@ static struct side {
 } sides[2];
 static uint64_t stats, end_ns;
 
-_Noreturn static void fail(const char *what)
+[[noreturn]] static void fail(const char *what)
 {
 	perror(what);
 	_exit(1);

@@ -4,7 +4,6 @@
 #ifndef PAXFS_CELL_CELL_H
 #define PAXFS_CELL_CELL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -10,8 +10,8 @@
 #define TRIM_FROM  (RECENT + 64u) /* reigns in a list that is worth a trim */
 #define TRIM_SIZE  1u		  /* bytes of a no-op that forgets all but the recent reigns */
 #define PINNED	   (PAXOS_REIGNS_MAX - RECENT - 1) /* the oldest reigns, which only a trim forgets */
-_Static_assert(TRIM_FROM < PINNED, "a member leaves during a pinned reign");
-_Static_assert(REIGN_SIZE * PAXOS_REIGNS_MAX <= VALUE_SIZE_MAX, "a list is one value");
+static_assert(TRIM_FROM < PINNED, "a member leaves during a pinned reign");
+static_assert(REIGN_SIZE * PAXOS_REIGNS_MAX <= VALUE_SIZE_MAX, "a list is one value");
 
 /* ---- the list ---- */
 

@@ -3,7 +3,7 @@
 #include "consensus/paxos_private.h"
 
 #define WITH_REIGN 16u /* in the type: the header ends with a reign. Level 6 */
-_Static_assert(PAXOS_COMPARE < WITH_REIGN, "the bit is free");
+static_assert(PAXOS_COMPARE < WITH_REIGN, "the bit is free");
 
 static void encode_header(const struct paxos_message *m, struct buf *out)
 {

@@ -85,8 +85,8 @@ static void export_own(struct books *all, csi_addresses_publish *publish, void *
 }
 
 /* Any command notes the servers. A node asks only if no controller does so for it. */
-static _Noreturn void refresh(const struct csi_config *c, struct books *all,
-			      csi_addresses_publish *publish, void *ctx)
+[[noreturn]] static void refresh(const struct csi_config *c, struct books *all,
+				 csi_addresses_publish *publish, void *ctx)
 {
 	static const char *const ask[] = {"where", "--timeout=30", "/", NULL};
 

@@ -17,7 +17,7 @@
 
 #define ARGS_MAX 32
 
-static _Noreturn void become_command(const struct csi_config *c, const char *const *args)
+[[noreturn]] static void become_command(const struct csi_config *c, const char *const *args)
 {
 	const char *argv[ARGS_MAX + 2] = {c->paxfs};
 

@@ -2,8 +2,6 @@
 #ifndef PAXFS_CSI_CSI_COMMAND_H
 #define PAXFS_CSI_CSI_COMMAND_H
 
-#include <stdbool.h>
-
 #include "csi/csi_config.h"
 
 /* Runs `paxfs ARGS...` and waits for it. @args ends with NULL; put "--" before text from outside.

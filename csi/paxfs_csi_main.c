@@ -67,7 +67,7 @@ static const struct setting {
 	{"interval", "TIME", CONTROLLER, &interval, "3s", "how often to act on claims and volumes"},
 };
 
-static _Noreturn void help(const struct role *role)
+[[noreturn]] static void help(const struct role *role)
 {
 	printf("usage: paxfs-csi %s [OPTION...]\n\n%s\n\n", role ? role->name : "COMMAND",
 	       role ? role->summary : "Gives Kubernetes volumes in a paxfs store.");

@@ -2,7 +2,6 @@
 #ifndef PAXFS_FS_FORMAT_H
 #define PAXFS_FS_FORMAT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/stat.h>
 
@@ -44,8 +43,8 @@ uint16_t fs__stripe_place(uint64_t data_id, uint64_t stripe);
 #define FS_KEY_HEAD    11u /* place, number, kind */
 #define FS_DENTRY_HEAD (FS_KEY_HEAD + 8u)
 
-_Static_assert(FS_DENTRY_HEAD + FS_NAME_MAX <= KEY_SIZE_MAX, "a dentry's key fits");
-_Static_assert(FS_KEY_HEAD + FS_XATTR_NAME_MAX <= KEY_SIZE_MAX, "an xattr's key fits");
+static_assert(FS_DENTRY_HEAD + FS_NAME_MAX <= KEY_SIZE_MAX, "a dentry's key fits");
+static_assert(FS_KEY_HEAD + FS_XATTR_NAME_MAX <= KEY_SIZE_MAX, "an xattr's key fits");
 
 struct fs_key {
 	uint8_t b[KEY_SIZE_MAX];
@@ -96,7 +95,7 @@ bool fs__key_parse(struct slice key, struct fs_key_parts *out);
 #define FS_STRIPES_CHUNK_BYTES (FS_STRIPES_PER_CHUNK / 8u)
 #define FS_FILE_SIZE_MAX       (1ull << 53)
 
-_Static_assert(FS_BLOCKS_PER_STRIPE <= TXN_SCAN_ITEMS_MAX, "a DELETE_RANGE empties a stripe");
+static_assert(FS_BLOCKS_PER_STRIPE <= TXN_SCAN_ITEMS_MAX, "a DELETE_RANGE empties a stripe");
 
 static inline uint64_t fs__stripe_of_block(uint64_t block)
 {

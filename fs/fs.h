@@ -8,7 +8,6 @@
 #ifndef PAXFS_FS_FS_H
 #define PAXFS_FS_FS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <time.h>
 

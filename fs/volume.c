@@ -16,7 +16,7 @@
 #define VAIN_NS	    (10 * NS_PER_S)	/* statfs does not wait for so long */
 #define DEPTH_MAX   65536u		/* a longer way up is a loop */
 
-_Static_assert(FRESH_NS + KV_VOLUMES_NS < STALE_NS, "new figures come while the old ones count");
+static_assert(FRESH_NS + KV_VOLUMES_NS < STALE_NS, "new figures come while the old ones count");
 
 static struct kv_client *client_of(const struct fs *fs)
 {

@@ -3,7 +3,6 @@
 #ifndef PAXFS_KV_FEATURES_H
 #define PAXFS_KV_FEATURES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/msg.h"

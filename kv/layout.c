@@ -12,8 +12,8 @@
 
 #define META_INO   0x8000000000000000ull
 
-_Static_assert(KV_SHARDS_PER_GROUP *(GROUPS_MAX - 1) + 1 <= SHARDS_MAX, "every map fits");
-_Static_assert(KV_SHARDS_PER_GROUP *(GROUPS_MAX - 1) <= KV_PLACES, "no shard is empty");
+static_assert(KV_SHARDS_PER_GROUP * (GROUPS_MAX - 1) + 1 <= SHARDS_MAX, "every map fits");
+static_assert(KV_SHARDS_PER_GROUP * (GROUPS_MAX - 1) <= KV_PLACES, "no shard is empty");
 
 void kv_layout_release(struct kv_layout *l)
 {

@@ -11,7 +11,7 @@
 #define PIECES_MAX    (2 * FRAME_SIZE_MAX / BLOCK_SIZE)
 #define MSGPACK_BIN16 0xc5u
 
-_Static_assert(BLOCK_SIZE > UINT8_MAX && BLOCK_SIZE <= UINT16_MAX, "a block is encoded as bin 16");
+static_assert(BLOCK_SIZE > UINT8_MAX && BLOCK_SIZE <= UINT16_MAX, "a block is encoded as bin 16");
 
 /* Each hop awaits a whole frame. On a fast link, the CPU time of small frames weighs more. */
 uint32_t kv_frame_blocks(uint64_t bytes)

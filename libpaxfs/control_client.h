@@ -3,7 +3,6 @@
 #ifndef PAXFS_LIBPAXFS_CONTROL_CLIENT_H
 #define PAXFS_LIBPAXFS_CONTROL_CLIENT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <time.h>
 

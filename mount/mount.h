@@ -2,7 +2,6 @@
 #ifndef PAXFS_MOUNT_MOUNT_H
 #define PAXFS_MOUNT_MOUNT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/msg.h"

@@ -147,7 +147,7 @@ static bool is_warning_due(const struct mount_pages *p, uint64_t *next_ns)
 
 static void warn_of_hidden_append(const struct mount_pages *p)
 {
-	static _Thread_local uint64_t next_ns;
+	static thread_local uint64_t next_ns;
 
 	if (is_warning_due(p, &next_ns))
 		log_warn("a program writes at the old end of inode %" PRIu64
@@ -158,7 +158,7 @@ static void warn_of_hidden_append(const struct mount_pages *p)
 
 static void warn_of_split_append(const struct mount_pages *p)
 {
-	static _Thread_local uint64_t next_ns;
+	static thread_local uint64_t next_ns;
 
 	if (is_warning_due(p, &next_ns))
 		log_warn("another mount has changed the size of inode %" PRIu64

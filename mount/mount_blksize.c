@@ -24,7 +24,7 @@ static bool is_streamer(uint32_t thread)
 
 static bool is_fstat_of_streamer(const struct mount_request *r, fs_ino ino)
 {
-	static _Thread_local struct {
+	static thread_local struct {
 		uint32_t thread;
 		uint64_t end_ns;
 		bool streams;

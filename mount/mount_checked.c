@@ -1,6 +1,5 @@
 #include "mount/mount_checked.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 #include "base/check.h"

@@ -13,7 +13,7 @@
 #define TRIES	  3u
 #define MODE_NS	  (10 * NS_PER_S) /* the mount table may have thousands of rows */
 
-_Static_assert(MOUNT_KINDS <= DIGEST_CALLS_MAX, "a digest has room for all kinds");
+static_assert(MOUNT_KINDS <= DIGEST_CALLS_MAX, "a digest has room for all kinds");
 
 static void close_window(struct mount *mt, uint64_t now_ns)
 {

@@ -3,7 +3,6 @@
 #ifndef PAXFS_MOUNT_MOUNT_FEATURES_H
 #define PAXFS_MOUNT_MOUNT_FEATURES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Flags of INIT that older headers lack. */

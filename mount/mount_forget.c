@@ -53,7 +53,7 @@ struct prune_message { /* struct fuse_out_header, struct fuse_notify_prune_out *
 	uint32_t count, padding;
 	uint64_t spare;
 };
-_Static_assert(sizeof(struct prune_message) == 32, "as the kernel has it");
+static_assert(sizeof(struct prune_message) == 32, "as the kernel has it");
 
 struct mount_forget {
 	struct mount *mount;

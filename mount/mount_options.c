@@ -12,8 +12,8 @@
 
 #define DEFERRAL_NS	  (900 * NS_PER_S) /* queue and locks outlast a network cut of this length */
 
-_Static_assert(CLAIMS_SESSION_NS >= KV_SESSION_NS_MIN && DEFERRAL_NS <= KV_SESSION_NS_MAX,
-	       "meta's leader accepts both");
+static_assert(CLAIMS_SESSION_NS >= KV_SESSION_NS_MIN && DEFERRAL_NS <= KV_SESSION_NS_MAX,
+	      "meta's leader accepts both");
 
 void mount_options_default(struct mount_options *o, bool root)
 {
@@ -198,8 +198,8 @@ static const struct number numbers[] = {
 	NUMBER("notify_max", notify_max, 1, UINT32_MAX),
 };
 
-_Static_assert(KV_SESSION_NS_MIN == 5 * NS_PER_S && KV_SESSION_NS_MAX == 3600 * NS_PER_S,
-	       "session_timeout takes what the client takes");
+static_assert(KV_SESSION_NS_MIN == 5 * NS_PER_S && KV_SESSION_NS_MAX == 3600 * NS_PER_S,
+	      "session_timeout takes what the client takes");
 
 static int parse_number(struct mount_options *o, const struct number *n, const char *value,
 			struct msg *m)

@@ -145,7 +145,7 @@ static bool threads_wait_for_cpus(void)
 /* On a busy machine, a loop that stays awake takes the CPU from the caller that it waits for. */
 static bool may_stay_awake(const struct mount *mt)
 {
-	static _Thread_local uint64_t next_ns, busy_looks;
+	static thread_local uint64_t next_ns, busy_looks;
 	uint64_t now_ns;
 
 	if (!mt->several_cpus || !mt->cfg->options->cache_fsync)

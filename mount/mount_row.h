@@ -2,7 +2,6 @@
 #ifndef PAXFS_MOUNT_MOUNT_ROW_H
 #define PAXFS_MOUNT_MOUNT_ROW_H
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <sys/statvfs.h>
 #include <sys/types.h>

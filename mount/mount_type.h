@@ -3,7 +3,6 @@
 #define PAXFS_MOUNT_MOUNT_TYPE_H
 
 #include <errno.h>
-#include <stdbool.h>
 #include <string.h>
 
 /* Commands of 0.3 take the root of each "fuse.paxfs" for the store's root, and would restore the

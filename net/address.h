@@ -2,7 +2,6 @@
 #ifndef PAXFS_NET_ADDRESS_H
 #define PAXFS_NET_ADDRESS_H
 
-#include <stdbool.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 

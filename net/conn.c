@@ -18,8 +18,8 @@
 #define BAD_FRAME_LOGS_PER_S 5u
 #define STRANGER_LOG_NS	     (60 * NS_PER_S)
 
-_Static_assert(NET_SEND_QUEUE_MAX > FRAME_SIZE_MAX + 1024u, "an empty queue takes any frame");
-_Static_assert(NET_SEND_QUEUE_MAX <= UINT32_MAX / 2, "uv buffer lengths are 32 bits on the way");
+static_assert(NET_SEND_QUEUE_MAX > FRAME_SIZE_MAX + 1024u, "an empty queue takes any frame");
+static_assert(NET_SEND_QUEUE_MAX <= UINT32_MAX / 2, "uv buffer lengths are 32 bits on the way");
 
 static _Atomic uint64_t last_id;
 

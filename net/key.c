@@ -8,7 +8,7 @@
 #define KEY_BITS    (8 * NET_KEY_SIZE)
 #define DIGITS	    ((KEY_BITS + 5) / 6)
 
-_Static_assert(PREFIX_SIZE + DIGITS + 1 == NET_KEY_TEXT_SIZE, "the text fits exactly");
+static_assert(PREFIX_SIZE + DIGITS + 1 == NET_KEY_TEXT_SIZE, "the text fits exactly");
 
 static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 

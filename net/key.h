@@ -3,8 +3,6 @@
 #ifndef PAXFS_NET_KEY_H
 #define PAXFS_NET_KEY_H
 
-#include <stdbool.h>
-
 #include "base/slice.h"
 
 #define NET_KEY_SIZE	  32u

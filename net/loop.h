@@ -3,8 +3,6 @@
 #ifndef PAXFS_NET_LOOP_H
 #define PAXFS_NET_LOOP_H
 
-#include <stdbool.h>
-
 #include "base/env.h"
 #include "base/fiber.h"
 #include "base/msg.h"

@@ -13,8 +13,8 @@
 #define HANG_UPS_MAX	   3u /* fewer may be a node that stops; so many are one without TLS */
 #define BRIEF_MAX	   32u /* after so many brief connections in a row, a frame is a refusal */
 
-_Static_assert(CONNECT_TIMEOUT_NS + GREETING_EXTRA_NS < NET_STRANGER_NS,
-	       "the caller gives up first");
+static_assert(CONNECT_TIMEOUT_NS + GREETING_EXTRA_NS < NET_STRANGER_NS,
+	      "the caller gives up first");
 
 /* The next attempt: after a time from the upper half of wait_ns, so that peers that lost the same
  * server do not come back together. */

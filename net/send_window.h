@@ -2,7 +2,6 @@
 #ifndef PAXFS_NET_SEND_WINDOW_H
 #define PAXFS_NET_SEND_WINDOW_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -11,7 +11,7 @@
 #define JOB_BYTES     (1024u * 1024u) /* the other direction waits for them */
 #define RECORD_BYTES  (TLS_HEADER_SIZE + TLS_RECORD_SIZE_MAX + 256u) /* at most (RFC 8446, 5.2) */
 
-_Static_assert(OFFLOAD_BYTES_MIN > HUB_BUF_SIZE, "the records of a job get a buffer of their own");
+static_assert(OFFLOAD_BYTES_MIN > HUB_BUF_SIZE, "the records of a job get a buffer of their own");
 
 static void on_rest(struct env_timer *timer)
 {

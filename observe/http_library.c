@@ -1,7 +1,6 @@
 #include "observe/http_library.h"
 
 #include <dlfcn.h>
-#include <stdbool.h>
 #include <string.h>
 
 #include "base/err.h"

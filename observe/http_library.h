@@ -13,7 +13,7 @@
 	X(create_response_from_buffer) X(add_response_header) X(queue_response) X(destroy_response)
 /* clang-format on */
 
-#define HTTP_POINTER(name) __typeof__(&MHD_##name)(name);
+#define HTTP_POINTER(name) typeof (&MHD_##name)(name);
 struct http_library {
 	HTTP_FUNCTIONS(HTTP_POINTER)
 };

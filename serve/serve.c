@@ -10,7 +10,7 @@
 #define UNREAD_MAX   (2 * FS_CALL_PART)
 #define CALLER_NS    (10 * NS_PER_S) /* to send the next part, or to read an answer */
 
-_Static_assert(SERVE_PUT_MAX + CHARGE_CALL <= SERVE_BUDGET / 2, "the largest put gets a seat");
+static_assert(SERVE_PUT_MAX + CHARGE_CALL <= SERVE_BUDGET / 2, "the largest put gets a seat");
 
 static void reply(struct net_conn *conn, uint64_t id, int err, struct slice body)
 {

@@ -8,7 +8,7 @@
 #define CLOSE_NS   (5 * NS_PER_S)	/* for deleting old data; new calls are refused meanwhile */
 #define REQUEST_NS SERVE_CALL_NS_MAX /* calls have their own deadlines */
 
-_Static_assert(SERVE_WAIT_NS_MAX < REQUEST_NS, "a quiet watch is no timeout");
+static_assert(SERVE_WAIT_NS_MAX < REQUEST_NS, "a quiet watch is no timeout");
 
 static uint32_t cluster_number(const struct serve *s)
 {

@@ -8,7 +8,7 @@
 struct txn_arena_chunk {
 	struct txn_arena_chunk *next;
 	size_t used, size;
-	_Alignas(16) uint8_t data[];
+	alignas(16) uint8_t data[];
 };
 
 /* 16-byte aligned, not zeroed; NULL without memory. */

@@ -9,7 +9,6 @@
 #ifndef PAXFS_TXN_TXN_H
 #define PAXFS_TXN_TXN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

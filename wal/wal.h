@@ -16,8 +16,6 @@
 #ifndef PAXFS_WAL_WAL_H
 #define PAXFS_WAL_WAL_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 #include "base/metric.h"
 #include "base/msg.h"

@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 
-_Static_assert(WAL_SEAL_ROOM >= WAL_RECORD_HEADER + WAL_SEAL_PAYLOAD, "a SEAL fits its room");
+static_assert(WAL_SEAL_ROOM >= WAL_RECORD_HEADER + WAL_SEAL_PAYLOAD, "a SEAL fits its room");
 
 /* Offsets in a record. */
 enum {

@@ -2,7 +2,6 @@
 #ifndef PAXFS_WAL_WAL_FORMAT_H
 #define PAXFS_WAL_WAL_FORMAT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/slice.h"

@@ -3,7 +3,6 @@
 #ifndef PAXFS_WAL_WAL_INDEX_H
 #define PAXFS_WAL_WAL_INDEX_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "wal/wal.h"

@@ -15,9 +15,9 @@
 #define SAVE_BYTES   (2u << 20)
 #define SAVE_NS	     NS_PER_S
 
-_Static_assert(MIRROR_LIST_BYTES_MAX + FLYING_BYTES + 2 * BATCH_BYTES + SAVE_BYTES <= 15u << 20,
-	       "a cut repeats at most 16 MiB, with the headers of packets");
-_Static_assert(BATCH_ITEMS <= TXN_MUTS_MAX, "a batch is one request");
+static_assert(MIRROR_LIST_BYTES_MAX + FLYING_BYTES + 2 * BATCH_BYTES + SAVE_BYTES <= 15u << 20,
+	      "a cut repeats at most 16 MiB, with the headers of packets");
+static_assert(BATCH_ITEMS <= TXN_MUTS_MAX, "a batch is one request");
 
 struct batch { /* neighbouring keys of one group of the standby; a fiber reads and writes them */
 	struct copier *copier;

@@ -17,8 +17,8 @@
 #define READ_FACTOR  16u	 /* a comparison reads so many times the rate */
 #define BURST_NS     (100 * NS_PER_MS) /* a rate makes up for so long a pause */
 
-_Static_assert(2 * HELD_BYTES * LISTERS + QUEUE_BYTES + 2 * PAGE_BYTES <= MIRROR_LIST_BYTES_MAX,
-	       "a cut wastes all pages that were read ahead");
+static_assert(2 * HELD_BYTES * LISTERS + QUEUE_BYTES + 2 * PAGE_BYTES <= MIRROR_LIST_BYTES_MAX,
+	      "a cut wastes all pages that were read ahead");
 
 struct lister { /* a fiber that lists at most one shard of the wanted state */
 	struct mirror_list *list;

@@ -1,6 +1,5 @@
 #include "csi/controller/decide.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 #include "base/mem.h"

@@ -1,7 +1,6 @@
 #include "csi/controller/kube_object.h"
 
 #include <ctype.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -39,7 +39,7 @@ unsigned grpc_timeout_s(const struct grpc_call *call, unsigned most_s);
 int grpc_listen(const char *path, struct msg *m);
 
 /* The processes of the connections die with the caller. It takes @path back from a dead successor. */
-_Noreturn void grpc_serve(int listener, const char *path, const struct grpc_service *service);
+[[noreturn]] void grpc_serve(int listener, const char *path, const struct grpc_service *service);
 
 /* Serves one connection. The process must then end, because a method may still run. */
 void grpc__converse(int fd, const struct grpc_service *service);

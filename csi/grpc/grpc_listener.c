@@ -41,7 +41,7 @@ int grpc_listen(const char *path, struct msg *m)
 	return err;
 }
 
-static _Noreturn void become_connection(int fd, const struct grpc_service *service)
+[[noreturn]] static void become_connection(int fd, const struct grpc_service *service)
 {
 	struct timeval idle = {.tv_sec = IDLE_S};
 

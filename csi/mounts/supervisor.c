@@ -73,7 +73,7 @@ static void drop_heir(struct supervisor *s)
 
 /* ---- servers ---- */
 
-static _Noreturn void exec_server(const struct supervisor *s, int socket)
+[[noreturn]] static void exec_server(const struct supervisor *s, int socket)
 {
 	const struct csi_config *c = s->pod.cfg;
 	struct anchor_packet p = {.type = ANCHOR_FAILED, .number = -ERR_IO};
@@ -357,7 +357,7 @@ static void adopt(struct supervisor *s)
 	anchor_adopt(&s->anchor, &hold, fd, mono_clock_ns());
 }
 
-static _Noreturn void supervise(struct supervisor *s)
+[[noreturn]] static void supervise(struct supervisor *s)
 {
 	static const struct anchor_ops ops = {start_server, kill_server, heard};
 	struct anchor_packet failed = {.type = ANCHOR_FAILED};

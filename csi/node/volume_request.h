@@ -4,7 +4,6 @@
 
 #include <csi.pb-c.h>
 #include <limits.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "base/msg.h"

@@ -22,7 +22,7 @@
 #define CLAIM_TINY_SIZE	  (4ull * BLOCK_SIZE) /* the range of such a file does not count there */
 #define CLAIM_REPAID	  4u /* changes that are worth a claim */
 
-_Static_assert(CLAIM_BATCH_BYTES + 256u * 1024u < COMMAND_SIZE_MAX, "a batch is one request");
+static_assert(CLAIM_BATCH_BYTES + 256u * 1024u < COMMAND_SIZE_MAX, "a batch is one request");
 
 struct claim_limits {	       /* tests may change them */
 	uint64_t batch_ns;     /* from a batch's first change until it is due */

@@ -28,7 +28,8 @@ void fs__add_blocks(struct fs_op *op, uint64_t data_id, uint64_t offset, struct 
 	}
 }
 
-_Static_assert(FS_EXTENTS_MAX + WRITE_SIZE_MAX / BLOCK_SIZE + 16u <= TXN_MUTS_MAX, "all extents fit");
+static_assert(FS_EXTENTS_MAX + WRITE_SIZE_MAX / BLOCK_SIZE + 16u <= TXN_MUTS_MAX,
+	      "all extents fit");
 
 /* @data may have been cut at the end of the file. */
 static void add_extents(struct fs_op *op, uint64_t data_id, uint64_t offset, struct slice data,

@@ -20,9 +20,9 @@
 #define DEBT_MAX	(768ull * 1024) /* the rest of 1 MiB is for long names and their leases */
 #define BATCH_BYTES_MIN (128ull * 1024)
 
-_Static_assert((1 + FS_PREFETCH_SIZE_MAX / BLOCK_SIZE) * NAMES_MAX <= TXN_READS_MAX, "one request");
-_Static_assert((NAMES_MAX + 1) * RECORD_BYTES + FS_PREFETCH_SIZE_MAX <= BATCH_BYTES_MIN,
-	       "each batch can afford its first file");
+static_assert((1 + FS_PREFETCH_SIZE_MAX / BLOCK_SIZE) * NAMES_MAX <= TXN_READS_MAX, "one request");
+static_assert((NAMES_MAX + 1) * RECORD_BYTES + FS_PREFETCH_SIZE_MAX <= BATCH_BYTES_MIN,
+	      "each batch can afford its first file");
 
 struct small_file {
 	fs_ino ino, dir;

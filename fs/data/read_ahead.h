@@ -11,8 +11,8 @@
 #define FS_AHEAD_SLOW_NS     (150 * NS_PER_MS) /* half the time after which a client asks again */
 #define FS_AHEAD_IDLE_NS     (2 * NS_PER_S)    /* after that, a reader leaves its share to others */
 
-_Static_assert(FS_AHEAD_PIECE % BLOCK_SIZE == 0, "a piece has whole blocks");
-_Static_assert(STRIPE_SIZE % FS_AHEAD_PIECE == 0, "a piece lies in one stripe");
+static_assert(FS_AHEAD_PIECE % BLOCK_SIZE == 0, "a piece has whole blocks");
+static_assert(STRIPE_SIZE % FS_AHEAD_PIECE == 0, "a piece lies in one stripe");
 
 static inline struct fs_contents fs__contents_of(const struct fs_inode *rec)
 {

@@ -5,7 +5,7 @@
 #include "base/u64.h"
 #include "fs/lock/lock_internal.h"
 
-_Static_assert(sizeof(struct fs_grant) == 64, "the stored format");
+static_assert(sizeof(struct fs_grant) == 64, "the stored format");
 
 /* ---- the table ---- */
 

@@ -12,7 +12,7 @@
 #define FS_LOCK_SIZE	 56u
 #define FS_F_LOCK_TAG	 ((struct txn_field){.offset = 8, .width = 8})
 
-_Static_assert(FS_LOCK_HEAD + FS_LOCKS_MAX * FS_LOCK_SIZE <= VALUE_SIZE_MAX, "a full table fits");
+static_assert(FS_LOCK_HEAD + FS_LOCKS_MAX * FS_LOCK_SIZE <= VALUE_SIZE_MAX, "a full table fits");
 
 /* A kind that only records know: the session decides alone about the locks of the inode, in its memory,
  * until somebody else queues up. Conflicts with everything of other sessions. */

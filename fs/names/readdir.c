@@ -8,7 +8,7 @@
 #define COOKIE_DOT    1u
 #define COOKIE_DOTDOT 2u
 
-_Static_assert(PAGE_FIRST > FS_TIES_MAX, "a page holds a whole run of ties");
+static_assert(PAGE_FIRST > FS_TIES_MAX, "a page holds a whole run of ties");
 
 struct listing {
 	struct fs *fs;

@@ -7,8 +7,8 @@
 enum { RECORD_NAME = 1, RECORD_FACTS };
 
 /* With the heads of their allocations. */
-_Static_assert(sizeof(struct picture_inode) + offsetof(struct picture_name, text) + 40 <= 200,
-	       "README.md promises so many bytes for an entry");
+static_assert(sizeof(struct picture_inode) + offsetof(struct picture_name, text) + 40 <= 200,
+	      "README.md promises so many bytes for an entry");
 
 static int inode_cmp(const struct picture_inode *a, const struct picture_inode *b)
 {

@@ -8,8 +8,8 @@
 #define SAVED_SPARE	(1u << 20) /* bytes of records, beyond the size of the whole picture */
 #define LOCATE_TRIES	8u
 
-_Static_assert(offsetof(struct doubt, text) == offsetof(struct doubt, dir) + sizeof(fs_ino),
-	       "together they are the key");
+static_assert(offsetof(struct doubt, text) == offsetof(struct doubt, dir) + sizeof(fs_ino),
+	      "together they are the key");
 
 /* ---- tables ---- */
 

@@ -8,10 +8,10 @@
 #define SET_IDS (S_ISUID | S_ISGID)
 
 /* Each extent may begin and end within a block. */
-_Static_assert(2 * FS_BATCH_EXTENTS + WRITE_SIZE_MAX / BLOCK_SIZE + FS_BATCH_STRIPES + 32u <=
-		       TXN_MUTS_MAX,
-	       "a batch fits a transaction");
-_Static_assert(FS_BATCH_STRIPES < TXN_GROUPS_MAX, "and so do its groups");
+static_assert(2 * FS_BATCH_EXTENTS + WRITE_SIZE_MAX / BLOCK_SIZE + FS_BATCH_STRIPES + 32u <=
+		      TXN_MUTS_MAX,
+	      "a batch fits a transaction");
+static_assert(FS_BATCH_STRIPES < TXN_GROUPS_MAX, "and so do its groups");
 
 /* ---- showing ---- */
 

@@ -4,7 +4,6 @@
 #ifndef PAXFS_FS_ACL_H
 #define PAXFS_FS_ACL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/slice.h"

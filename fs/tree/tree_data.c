@@ -6,8 +6,8 @@
 #define FETCH_PIECES 128u
 #define FETCHES_MAX  32u
 
-_Static_assert(STRIPE_SIZE % FETCH_BYTES == 0, "an aligned piece lies in one stripe");
-_Static_assert(FETCH_PIECES + FETCH_BYTES / BLOCK_SIZE <= TXN_READS_MAX, "a fetch is one request");
+static_assert(STRIPE_SIZE % FETCH_BYTES == 0, "an aligned piece lies in one stripe");
+static_assert(FETCH_PIECES + FETCH_BYTES / BLOCK_SIZE <= TXN_READS_MAX, "a fetch is one request");
 
 struct piece {
 	uint64_t item, data_id, offset;

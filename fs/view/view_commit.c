@@ -463,7 +463,7 @@ static void checker_main(void *arg)
 	struct checker *x = arg;
 	struct conflicts *found = &x->commit->found;
 
-	_Static_assert(CHECKS_AT_ONCE <= FS_VIEW_CONFLICTS_MAX, "each may note a conflict");
+	static_assert(CHECKS_AT_ONCE <= FS_VIEW_CONFLICTS_MAX, "each may note a conflict");
 	for (uint32_t at = 0; !x->err && found->count == 0 && at < x->run.cond_count;)
 		x->err = check_run(x->commit->view, &x->run, &at, found);
 	*x->done += x->run.cond_count;

@@ -7,7 +7,7 @@
 #define BATCH_BLOCKS 160u
 #define BATCH_LOOKS  8192u /* queued blocks that are looked at to fill a batch */
 
-_Static_assert(3 * BATCH_BLOCKS + 1 <= TXN_MUTS_MAX, "each block may bring a G record");
+static_assert(3 * BATCH_BLOCKS + 1 <= TXN_MUTS_MAX, "each block may bring a G record");
 
 struct batch { /* blocks of one group; or of one stripe from 1 on, whose G lies elsewhere */
 	struct fs_op op; /* its first `count` mutations are the blocks */

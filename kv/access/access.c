@@ -6,8 +6,8 @@
 #define TENANT_MARK	 '\1' /* no grant gives a user a prefix with it */
 #define NOBODY		 65534u
 
-_Static_assert(KV_TENANCY_SIZE < KV_PREFIX_SIZE && 2 * KV_TENANCY_VOLUMES <= KV_MEMBERS_OF_MAX,
-	       "a tenancy fits into an export");
+static_assert(KV_TENANCY_SIZE < KV_PREFIX_SIZE && 2 * KV_TENANCY_VOLUMES <= KV_MEMBERS_OF_MAX,
+	      "a tenancy fits into an export");
 
 const char *kv_role_name(enum kv_role role)
 {

@@ -2,7 +2,7 @@
 
 #include "base/err.h"
 
-_Static_assert(KV_PASS_NUMBER_MAX < KV_ID_PASSES, "an id has room for every pass");
+static_assert(KV_PASS_NUMBER_MAX < KV_ID_PASSES, "an id has room for every pass");
 
 uint32_t kv_id_owner(const struct kv_access *a, uint64_t id)
 {

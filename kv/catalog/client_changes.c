@@ -8,11 +8,11 @@
 #include "kv/catalog/snap_internal.h"
 #include "txn/machine/tsm_query.h"
 
-_Static_assert(KV_STATE_EMPTY == TSM_STATE_EMPTY, "states travel as they are");
-_Static_assert(KV_STATE_LIVE == TSM_STATE_LIVE, "states travel as they are");
-_Static_assert(KV_CHANGE_VALUE_MAX == TSM_QUERY_VALUE_MAX, "the nodes leave values out");
-_Static_assert(KV_FEW_CHANGES_BYTES == TSM_QUERY_FEW_BYTES, "the nodes withhold pages");
-_Static_assert(KV_NAMES_INODES_MAX * 8 + 4096 <= COMMAND_SIZE_MAX, "a request holds all inodes");
+static_assert(KV_STATE_EMPTY == TSM_STATE_EMPTY, "states travel as they are");
+static_assert(KV_STATE_LIVE == TSM_STATE_LIVE, "states travel as they are");
+static_assert(KV_CHANGE_VALUE_MAX == TSM_QUERY_VALUE_MAX, "the nodes leave values out");
+static_assert(KV_FEW_CHANGES_BYTES == TSM_QUERY_FEW_BYTES, "the nodes withhold pages");
+static_assert(KV_NAMES_INODES_MAX * 8 + 4096 <= COMMAND_SIZE_MAX, "a request holds all inodes");
 
 /* An empty @end is no bound. */
 static struct slice nearer_end(struct slice end, struct slice other)

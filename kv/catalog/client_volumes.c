@@ -7,7 +7,7 @@
 #include "kv/volumes.h"
 #include "txn/machine/tsm_usage.h"
 
-_Static_assert(VOLUME_IDS < TXN_SCAN_ITEMS_MAX, "one scan reads the catalog");
+static_assert(VOLUME_IDS < TXN_SCAN_ITEMS_MAX, "one scan reads the catalog");
 
 /* ---- records ---- */
 

@@ -10,8 +10,8 @@
 #define SHORT_PART	   10u /* of the store */
 #define UNRENEWED_NS	   (3 * NS_PER_S)
 
-_Static_assert(STEPS_MAX < KV_SNAPS_MAX, "steps leave space in the catalog");
-_Static_assert(UNRENEWED_NS > CLAIMS_SESSION_NS / SESSION_RENEWALS, "a live holder renews sooner");
+static_assert(STEPS_MAX < KV_SNAPS_MAX, "steps leave space in the catalog");
+static_assert(UNRENEWED_NS > CLAIMS_SESSION_NS / SESSION_RENEWALS, "a live holder renews sooner");
 
 struct site_round {
 	struct kv_client *c;

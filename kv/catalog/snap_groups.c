@@ -6,9 +6,9 @@
 #define LARGE_POLL_NS (20 * NS_PER_MS)
 #define DRAIN_POLL_NS (1 * NS_PER_MS)
 
-_Static_assert(LARGE_WAIT_NS + SNAP_CALL_NS < LARGE_HOLD_MS * NS_PER_MS,
-	       "a hold outlasts an attempt");
-_Static_assert(LARGE_WAIT_NS < TSM_BAR_MS_MAX * NS_PER_MS, "new claims cannot starve a snapshot");
+static_assert(LARGE_WAIT_NS + SNAP_CALL_NS < LARGE_HOLD_MS * NS_PER_MS,
+	      "a hold outlasts an attempt");
+static_assert(LARGE_WAIT_NS < TSM_BAR_MS_MAX * NS_PER_MS, "new claims cannot starve a snapshot");
 
 int kv__pin_call(struct kv_client *c, uint32_t group, struct tsm_pin_command command,
 		 uint64_t deadline_ns, uint64_t *stamp)

@@ -13,9 +13,10 @@
 #define SNAP_CREATE_NS	   (300 * NS_PER_S) /* a caller waits so long for its snapshot */
 #define SNAP_CALL_NS	   (2 * NS_PER_S)
 
-_Static_assert(KV_SNAPS_MAX + SNAP_SCHEDULED_MAX < SNAP_RECORDS_MAX, "the schedule always has space");
-_Static_assert(SNAP_RECORDS_MAX < TXN_SCAN_ITEMS_MAX, "one scan reads the catalog");
-_Static_assert(SNAP_RECORDS_MAX < TSM_PINS_MAX, "a group takes them all");
+static_assert(KV_SNAPS_MAX + SNAP_SCHEDULED_MAX < SNAP_RECORDS_MAX,
+	      "the schedule always has space");
+static_assert(SNAP_RECORDS_MAX < TXN_SCAN_ITEMS_MAX, "one scan reads the catalog");
+static_assert(SNAP_RECORDS_MAX < TSM_PINS_MAX, "a group takes them all");
 
 /* ---- snap_calls.c ---- */
 

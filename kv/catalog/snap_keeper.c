@@ -20,8 +20,8 @@
 #define AGAIN_NS       (10 * NS_PER_MS)
 #define SOON_NS	       (500 * NS_PER_MS)
 
-_Static_assert(LARGE_WAIT_NS + TRY_NS < SNAP_CREATE_NS && SNAP_CREATE_NS < FAILED_NS,
-	       "the caller learns how its snapshot has ended");
+static_assert(LARGE_WAIT_NS + TRY_NS < SNAP_CREATE_NS && SNAP_CREATE_NS < FAILED_NS,
+	      "the caller learns how its snapshot has ended");
 
 struct round {
 	struct kv_client *c;

@@ -12,7 +12,7 @@
 
 #define LOCKED_TRIES 5u /* of a claim whose place has locks: some 25 ms of pauses */
 
-_Static_assert(TSM_POLL_NS < ATTEMPT_NS_MAX, "a holder outwaits its poll");
+static_assert(TSM_POLL_NS < ATTEMPT_NS_MAX, "a holder outwaits its poll");
 
 enum claim_state { CLAIM_ASKED, CLAIM_HELD, CLAIM_RELEASED };
 

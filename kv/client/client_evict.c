@@ -8,7 +8,7 @@
 #define EVICT_NS (10 * NS_PER_S) /* without a limit of the caller's */
 #define RENEW_NS (3 * NS_PER_S)	 /* a session with claims and a deferral renews almost twice in it */
 
-_Static_assert(RENEW_NS > CLAIMS_SESSION_NS / SESSION_RENEWALS, "a live mount never seems silent");
+static_assert(RENEW_NS > CLAIMS_SESSION_NS / SESSION_RENEWALS, "a live mount never seems silent");
 
 static int record_there(struct kv_client *c, uint64_t id)
 {

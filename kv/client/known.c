@@ -40,7 +40,7 @@ struct known_object {
 	uint64_t last_hash; /* of the last name that was looked up */
 };
 
-_Static_assert(KV_LEASE_VALUE_MAX <= UINT16_MAX, "a mark counts its bytes in 16 bits");
+static_assert(KV_LEASE_VALUE_MAX <= UINT16_MAX, "a mark counts its bytes in 16 bits");
 
 static struct slice tail_of_key(struct slice key)
 {

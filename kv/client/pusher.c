@@ -7,8 +7,8 @@
 
 #define ASK_AGAIN_NS (10 * NS_PER_S) /* an upgrade may have finished by then */
 
-_Static_assert(KV_FRAME_BLOCKS_MAX <= KV_PUSH_BLOCKS_MAX, "a node takes each frame");
-_Static_assert(2 * KV_REQUEST_BLOCKS_MAX <= KV_PUSH_IDS_KEPT, "a node keeps two requests' blocks");
+static_assert(KV_FRAME_BLOCKS_MAX <= KV_PUSH_BLOCKS_MAX, "a node takes each frame");
+static_assert(2 * KV_REQUEST_BLOCKS_MAX <= KV_PUSH_IDS_KEPT, "a node keeps two requests' blocks");
 
 /* A client finds a leader with a small call, so the answer is there before the first large one. */
 void kv__pusher_ask(struct kv_pusher *p, struct net_conn *c, const struct kv_request *q,

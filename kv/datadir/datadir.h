@@ -5,7 +5,6 @@
 #ifndef PAXFS_KV_DATADIR_H
 #define PAXFS_KV_DATADIR_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

@@ -9,8 +9,6 @@
 #ifndef PAXFS_KV_ENGINE_H
 #define PAXFS_KV_ENGINE_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 #include "base/msg.h"
 

@@ -8,7 +8,6 @@
 #ifndef PAXFS_KV_ENGINE_BLOBS_H
 #define PAXFS_KV_ENGINE_BLOBS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,7 +3,6 @@
 #ifndef PAXFS_KV_ENGINE_ROOM_H
 #define PAXFS_KV_ENGINE_ROOM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define ENGINE_ROOM_DELETED (256u << 10) /* bytes: so much deleted data is worth waiting for */

@@ -7,7 +7,7 @@
 #include "kv/engine/engine_cells.h"
 #include "kv/engine/engine_mend.h"
 
-_Static_assert(ENGINE_KEY_SIZE_MAX <= UINT16_MAX, "a key's length fits its field");
+static_assert(ENGINE_KEY_SIZE_MAX <= UINT16_MAX, "a key's length fits its field");
 
 /* ---- the digest ---- */
 

@@ -4,8 +4,8 @@
 #define NEWS_LONG     (512u * 1024u)   /* bytes that gather before they leave in any case */
 #define RENEW_STEP_NS (20 * NS_PER_MS) /* a smaller gain is not worth a frame */
 
-_Static_assert(KV_LEASE_MARGIN_NS + RENEW_STEP_NS < KV_LEASE_NS,
-	       "a lease is renewed before it ends");
+static_assert(KV_LEASE_MARGIN_NS + RENEW_STEP_NS < KV_LEASE_NS,
+	      "a lease is renewed before it ends");
 
 void lessor__arm(struct kv_lessor *l, uint64_t at_ns)
 {

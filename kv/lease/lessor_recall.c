@@ -8,7 +8,7 @@
 #define CONTEST_NS_MIN	 (20 * NS_PER_MS)
 #define CONTEST_NS_MAX	 (10 * NS_PER_S)
 
-_Static_assert(LESSOR_BARS + LESSOR_PLACE_BARS <= UINT16_MAX, "the index of a bar has 16 bits");
+static_assert(LESSOR_BARS + LESSOR_PLACE_BARS <= UINT16_MAX, "the index of a bar has 16 bits");
 
 struct admission {
 	struct kv_lessor *lessor;

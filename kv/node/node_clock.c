@@ -8,8 +8,8 @@
 #define UNSURE_NS  (1 * NS_PER_S)  /* then the nodes that have not answered count as down */
 #define REFRESH_NS (60 * NS_PER_S) /* between questions to a peer whose clock agrees */
 #define PUSHED_NS  (KV_CLOCK_FAR_NS + 2 * KV_CLOCK_OFF_NS) /* by mounts, through any leader */
-_Static_assert(TICK_NS + KV_CLOCK_OFF_NS < KV_CLOCK_FAR_NS,
-	       "a tick and a tolerated offset look like no jump of the clock");
+static_assert(TICK_NS + KV_CLOCK_OFF_NS < KV_CLOCK_FAR_NS,
+	      "a tick and a tolerated offset look like no jump of the clock");
 
 /* ---- the time of the majority ---- */
 

@@ -2,7 +2,6 @@
 #ifndef PAXFS_KV_NODE_FILE_CHECK_H
 #define PAXFS_KV_NODE_FILE_CHECK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/slice.h"

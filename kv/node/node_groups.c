@@ -16,8 +16,8 @@
 
 /* A record of the log lies in one segment, beside its header and seal. */
 #define RECORD_BYTES(segment) ((uint64_t)(segment) / 8 * 7)
-_Static_assert(RECORD_BYTES(WAL_SEGMENT_SIZE_DEFAULT) >= (uint64_t)ENTRY_SIZE_MAX,
-	       "a segment holds any entry");
+static_assert(RECORD_BYTES(WAL_SEGMENT_SIZE_DEFAULT) >= (uint64_t)ENTRY_SIZE_MAX,
+	      "a segment holds any entry");
 
 static void on_group_timer(struct env_timer *t)
 {

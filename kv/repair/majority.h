@@ -2,7 +2,6 @@
 #ifndef PAXFS_KV_REPAIR_MAJORITY_H
 #define PAXFS_KV_REPAIR_MAJORITY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct majority {

@@ -11,7 +11,7 @@
 #define CLOCK_LEAP_NS (100 * NS_PER_MS) /* a clock that is ahead has given one ns to each lost change */
 #define NUMBER_BITS   48u		/* of an object; its place stands above them */
 
-_Static_assert(KV_PLACES == TXN_PLACES, "sets of places are copied");
+static_assert(KV_PLACES == TXN_PLACES, "sets of places are copied");
 
 /* ---- examining ---- */
 

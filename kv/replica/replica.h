@@ -37,7 +37,7 @@
 #define KV_MESSAGES_MAX	      16384u		  /* of other groups, given to the apply side */
 #define KV_MESSAGE_BYTES_MAX  (32u * 1024u * 1024u)
 
-_Static_assert(KV_QUEUE_BYTES_MAX >= 2 * ENTRY_SIZE_MAX, "a full entry can gather behind another");
+static_assert(KV_QUEUE_BYTES_MAX >= 2 * ENTRY_SIZE_MAX, "a full entry can gather behind another");
 
 struct kv_time {
 	uint64_t mono_ns, wall_ns;

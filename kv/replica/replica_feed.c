@@ -16,7 +16,7 @@
 #define LINGER_NS  (10 * NS_PER_S) /* the ring outlasts the last call by so much */
 #define RECENT_NS  (2 * NS_PER_S)  /* a notice may concern a file that its subscriber has yet to find */
 
-_Static_assert(RING_BYTES < REPLY_SIZE_MAX, "an answer holds the whole ring");
+static_assert(RING_BYTES < REPLY_SIZE_MAX, "an answer holds the whole ring");
 
 struct hint {
 	TAILQ_ENTRY(hint) link;

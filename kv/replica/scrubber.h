@@ -15,7 +15,7 @@
 #define KV_SCRUB_RESTART_NS (60 * NS_PER_S) /* and so long if it is away, or fails again */
 #define KV_SCRUB_SOONER	    7u /* a scrub that left something open is repeated so many times sooner */
 
-_Static_assert(KV_SCRUB_SILENCE_NS >= 4 * KV_SCRUB_BEAT_NS, "a lost beat is no silence");
+static_assert(KV_SCRUB_SILENCE_NS >= 4 * KV_SCRUB_BEAT_NS, "a lost beat is no silence");
 
 struct kv_scrubber_voter {
 	uint32_t node;

@@ -17,7 +17,7 @@ static int halt_all(struct kv_rescue *r, struct msg *m)
 		if (!err)
 			err = rescue__call(r, s, (struct kv_rescue_request){.op = KV_RESCUE_HALT}, NULL,
 					   m);
-	_Static_assert(RESCUE_WAIT_NS >= 2 * KV_LEASE_NS, "a new epoch respects no old lease");
+	static_assert(RESCUE_WAIT_NS >= 2 * KV_LEASE_NS, "a new epoch respects no old lease");
 	if (!err && fiber_sleep(RESCUE_WAIT_NS) != 0)
 		return msg_set(m, ERR_INTERRUPTED, "interrupted");
 	return err;

@@ -13,7 +13,7 @@
 struct kv_id_set { /* of nodes, or of groups */
 	bool has[NODES_MAX];
 };
-_Static_assert(GROUPS_MAX <= NODES_MAX, "a set holds any group");
+static_assert(GROUPS_MAX <= NODES_MAX, "a set holds any group");
 
 bool kv_id_set_is_empty(const struct kv_id_set *set);
 /* A last field, which older programs do not take. An empty set has no bytes. */

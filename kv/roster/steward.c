@@ -7,7 +7,7 @@
 
 #define BUSY_NS (40 * NS_PER_MS) /* between polls of nodes that take part in a change */
 
-_Static_assert(KV_SILENT_NS > 3 * KV_POLL_NS, "two lost polls make no node silent");
+static_assert(KV_SILENT_NS > 3 * KV_POLL_NS, "two lost polls make no node silent");
 
 struct kv_steward *kv_steward_new(const struct kv_steward_config *cfg, uint64_t now_ns)
 {

@@ -7,8 +7,8 @@
 #define PAUSE_NS_MAX (640 * NS_PER_S)
 #define FORGET_NS    (3600 * NS_PER_S)
 
-_Static_assert(FORGET_NS > (GROUP_REPLICAS_MAX - 1) * PAUSE_NS_MAX,
-	       "a node remembers its try while the other members have theirs");
+static_assert(FORGET_NS > (GROUP_REPLICAS_MAX - 1) * PAUSE_NS_MAX,
+	      "a node remembers its try while the other members have theirs");
 
 /* 0 unless an earlier reign has lately handed the group to the same process. */
 static uint64_t earned_pause_ns(const struct kv_steward *s, uint32_t node)

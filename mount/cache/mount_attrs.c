@@ -30,8 +30,8 @@
 #define TIMED_MAX  2048u	     /* RUNNING ones; bounds the time of a sweep */
 #define RUNNING	   UINT64_MAX
 
-_Static_assert(MOUNT_KEPT_NS < FS_STABLE_NS, "the sweep comes before the lease can end");
-_Static_assert(CLAIM_TRUST_NS + FS_STABLE_NS < CLAIM_GRACE_NS, "and before the claim can end");
+static_assert(MOUNT_KEPT_NS < FS_STABLE_NS, "the sweep comes before the lease can end");
+static_assert(CLAIM_TRUST_NS + FS_STABLE_NS < CLAIM_GRACE_NS, "and before the claim can end");
 
 struct mount_timed {
 	struct fs_attr attr; /* that the kernel has */

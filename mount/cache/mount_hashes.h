@@ -3,8 +3,6 @@
 #ifndef PAXFS_MOUNT_CACHE_MOUNT_HASHES_H
 #define PAXFS_MOUNT_CACHE_MOUNT_HASHES_H
 
-#include <stdbool.h>
-
 #include "base/block_cache.h"
 
 #define MOUNT_COPY_SIZE	 4096u /* a page, or a part of a larger one */

@@ -16,7 +16,7 @@
 #define NAMED_NS (5 * NS_PER_S)
 #define TRIES	 3u /* of a verdict that exec has blocked */
 
-_Static_assert(PROC_NAME_SIZE == sizeof(((struct digest_fenced *)0)->process), "a name fits");
+static_assert(PROC_NAME_SIZE == sizeof(((struct digest_fenced *)0)->process), "a name fits");
 
 struct fence_search {
 	struct mount_job job;

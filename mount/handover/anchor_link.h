@@ -3,7 +3,6 @@
 #ifndef PAXFS_MOUNT_HANDOVER_ANCHOR_LINK_H
 #define PAXFS_MOUNT_HANDOVER_ANCHOR_LINK_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "base/fiber_cond.h"

@@ -46,7 +46,7 @@ int anchor_own_program(void)
 
 /* ---- servers ---- */
 
-static _Noreturn void exec_server(const struct parent *p, int program, int socket)
+[[noreturn]] static void exec_server(const struct parent *p, int program, int socket)
 {
 	struct anchor_packet failed = {.type = ANCHOR_FAILED, .number = -ERR_IO};
 	static char option[32];

@@ -2,8 +2,6 @@
 #ifndef PAXFS_MOUNT_HANDOVER_ANCHOR_PARENT_H
 #define PAXFS_MOUNT_HANDOVER_ANCHOR_PARENT_H
 
-#include <stdbool.h>
-
 #include "base/msg.h"
 
 #define ANCHOR_FD_OPTION "--anchor-fd="

@@ -13,7 +13,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 
-_Static_assert(sizeof(struct anchor_packet) >= 1064, "running anchors expect these fields");
+static_assert(sizeof(struct anchor_packet) >= 1064, "running anchors expect these fields");
 
 union rights {
 	struct cmsghdr head;

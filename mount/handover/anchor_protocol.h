@@ -8,7 +8,6 @@
 #ifndef PAXFS_MOUNT_HANDOVER_ANCHOR_PROTOCOL_H
 #define PAXFS_MOUNT_HANDOVER_ANCHOR_PROTOCOL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/socket.h>
 #include <sys/un.h>

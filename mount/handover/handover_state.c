@@ -16,11 +16,11 @@
 
 static const char magic[8] = "paxfsmt";
 
-_Static_assert(sizeof(struct handover_handle) == 32, "the stored format");
-_Static_assert(sizeof(struct handover_slot) == 520, "the stored format");
-_Static_assert(offsetof(struct handover_head, view_lookups) == 1008, "the stored format");
-_Static_assert(sizeof(struct handover_head) <= HANDOVER_PART_BYTES, "it fits");
-_Static_assert(sizeof(struct handover_chunk) <= HANDOVER_PART_BYTES, "it fits");
+static_assert(sizeof(struct handover_handle) == 32, "the stored format");
+static_assert(sizeof(struct handover_slot) == 520, "the stored format");
+static_assert(offsetof(struct handover_head, view_lookups) == 1008, "the stored format");
+static_assert(sizeof(struct handover_head) <= HANDOVER_PART_BYTES, "it fits");
+static_assert(sizeof(struct handover_chunk) <= HANDOVER_PART_BYTES, "it fits");
 
 static off_t end_of(uint32_t chunks)
 {

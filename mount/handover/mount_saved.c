@@ -14,9 +14,10 @@
 
 #define CRC_BYTES 4u
 
-_Static_assert(FS_SAVED_VERSION == 1, "raise MOUNT_SAVED_VERSION, too: a successor checks that first");
-_Static_assert(MOUNT_FILLS == 32 && MOUNT_COPY_SIZE == 4096 && MOUNT_HASH_BLOCK == 32,
-	       "the stored format");
+static_assert(FS_SAVED_VERSION == 1,
+	      "raise MOUNT_SAVED_VERSION, too: a successor checks that first");
+static_assert(MOUNT_FILLS == 32 && MOUNT_COPY_SIZE == 4096 && MOUNT_HASH_BLOCK == 32,
+	      "the stored format");
 
 /* ---- the mount ---- */
 

@@ -18,9 +18,9 @@
 #define LOCK_AGAIN_NS (200 * NS_PER_US)
 #define STORE_AGAIN_NS (100 * NS_PER_MS)
 
-_Static_assert(NODE_SLOTS <= HANDOVER_VIEW_SLOTS, "each slot has its count");
-_Static_assert(MOUNT_NAMES == HANDOVER_NAMES, "each name has its thread");
-_Static_assert(FS_NAME_MAX + 1 == sizeof(((struct handover_head *)0)->control_dir), "any name fits");
+static_assert(NODE_SLOTS <= HANDOVER_VIEW_SLOTS, "each slot has its count");
+static_assert(MOUNT_NAMES == HANDOVER_NAMES, "each name has its thread");
+static_assert(FS_NAME_MAX + 1 == sizeof(((struct handover_head *)0)->control_dir), "any name fits");
 
 /* ---- what stays the same for all servers of a mount ---- */
 

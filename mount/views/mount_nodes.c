@@ -8,7 +8,7 @@
 #include "mount/handover/mount_saved.h"
 #include "mount/views/mount_views.h"
 
-_Static_assert(offsetof(struct mount_node, known) == 0, "mount__inode_settle frees the node");
+static_assert(offsetof(struct mount_node, known) == 0, "mount__inode_settle frees the node");
 
 #define IN_SLOT	  ((1ull << NODE_SLOT_SHIFT) - 1)
 #define SLOT_STEP 2371u /* a prime; with 1, a displaced snapshot would displace all later ones */

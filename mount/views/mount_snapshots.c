@@ -22,9 +22,9 @@
 
 #define ANCESTORS_MAX 65536u /* a longer way up is a loop, which a tenant can forge */
 
-_Static_assert(SNAPSHOT_SLOTS > KV_SNAPS_MAX, "each snapshot finds a free slot");
-_Static_assert(SNAPSHOT_INO_BASE + ((uint64_t)SNAPSHOT_SLOTS << SNAPSHOT_INO_BITS) <= 1ull << 53,
-	       "a double holds every inode number");
+static_assert(SNAPSHOT_SLOTS > KV_SNAPS_MAX, "each snapshot finds a free slot");
+static_assert(SNAPSHOT_INO_BASE + ((uint64_t)SNAPSHOT_SLOTS << SNAPSHOT_INO_BITS) <= 1ull << 53,
+	      "a double holds every inode number");
 
 /* ---- the catalog ---- */
 

@@ -56,7 +56,7 @@ void slow_add_place(struct msg *m, const struct trace_place *p)
 
 void slow_log(const struct trace_record *r)
 {
-	static _Thread_local struct logger_limit limit;
+	static thread_local struct logger_limit limit;
 	struct msg m = {""};
 
 	if (r->group)

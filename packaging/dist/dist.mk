@@ -1,11 +1,13 @@
 # The static program and its archive (README.md). The program has the objects of the ordinary build.
 STATIC := $(BUILD)/dist/paxfs
+# Debian's compiler links it. Then libgcc and libstdc++ come from packages too, whose sources the archive can name.
+STATIC_CC := /usr/bin/gcc
 STATIC_WRAPPED := __libc_dlopen_mode dlopen dlsym dlclose dladdr newlocale nl_langinfo wcwidth \
 	getaddrinfo getpwnam getpwuid getgrnam getgrgid
 STATIC_LIBS := $(filter-out -luv,$(LIBS)) -luv_a -lmicrohttpd -larchive -lutf8proc -lgflags -lsnappy \
 	-lz -lbz2 -llz4 -lzstd -llzma -lmd -lstdc++
 # paxfs never asks libmicrohttpd for TLS, and Debian lacks a static p11-kit, which GnuTLS needs.
-WITHOUT_GNUTLS = $$(nm --quiet -u $$($(CC) -print-file-name=libmicrohttpd.a) | awk '$$2 ~ /^gnutls_/ { \
+WITHOUT_GNUTLS = $$(nm --quiet -u $$($(STATIC_CC) -print-file-name=libmicrohttpd.a) | awk '$$2 ~ /^gnutls_/ { \
 	print "-Wl,--defsym=" $$2 "=" ($$2 ~ /_global_/ ? "static_skip_gnutls" : "abort") }' | sort -u)
 
 # The linker would warn of each function that may load a module. static_loader.c keeps them from that.
@@ -14,7 +16,7 @@ $(STATIC): $(BUILD)/tools/paxfs_main.o $(patsubst %.c,$(BUILD)/%.o,$(wildcard pa
 	@./deps.sh dist --check
 	@mkdir -p $(@D)
 	@echo "  LINK  $@"
-	$(Q)$(CC) $(filter-out -pie,$(LDFLAGS)) -static-pie -o $@ -Wl,--no-warnings,-Map=$@.map \
+	$(Q)$(STATIC_CC) $(filter-out -pie,$(LDFLAGS)) -static-pie -o $@ -Wl,--no-warnings,-Map=$@.map \
 		$(STATIC_WRAPPED:%=-Wl,--wrap=%) -Wl,--defsym=__wrap_wcwidth=utf8proc_charwidth $(WITHOUT_GNUTLS) \
 		$(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) $(STATIC_LIBS) -Wl,--end-group
 

@@ -11,8 +11,7 @@
 #include "base/child.h"
 
 #define WRAP(name)                                                                                 \
-	__typeof__(name) static_##name __asm__("__wrap_" #name),                                   \
-		glibc_##name __asm__("__real_" #name)
+	typeof(name) static_##name __asm__("__wrap_" #name), glibc_##name __asm__("__real_" #name)
 WRAP(getpwnam);
 WRAP(getpwuid);
 WRAP(getgrnam);

@@ -13,7 +13,6 @@
 #ifndef PAXFS_TESTS_CHECK_HISTORY_H
 #define PAXFS_TESTS_CHECK_HISTORY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdarg.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -287,8 +288,7 @@ static bool get_digits(struct reader *r, uint64_t *out)
 	if (*r->p < '0' || *r->p > '9')
 		return false;
 	for (; *r->p >= '0' && *r->p <= '9'; r->p++)
-		if (__builtin_mul_overflow(n, 10, &n) ||
-		    __builtin_add_overflow(n, (uint64_t)(*r->p - '0'), &n))
+		if (ckd_mul(&n, n, 10) || ckd_add(&n, n, (uint64_t)(*r->p - '0')))
 			return false;
 	*out = n;
 	return true;

@@ -2,7 +2,6 @@
 #ifndef PAXFS_TESTS_CHECK_LINEAR_SEARCH_H
 #define PAXFS_TESTS_CHECK_LINEAR_SEARCH_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,7 +3,6 @@
 #ifndef PAXFS_TESTS_CHECK_SERIAL_GRAPH_H
 #define PAXFS_TESTS_CHECK_SERIAL_GRAPH_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,7 +3,6 @@
 #ifndef PAXFS_TESTS_CHECK_SERIAL_READS_H
 #define PAXFS_TESTS_CHECK_SERIAL_READS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,11 +1,11 @@
 # Fuzzers: tests/fuzz/README.md. Each <name>_fuzz.c is one program, built twice: with clang and libFuzzer
-# (in $(BUILD)-fuzz), and with gcc and a main() that replays files (in $(BUILD)-asan, which `make asan`
+# (in $(BUILD)-fuzz), and with CC and a main() that replays files (in $(BUILD)-asan, which `make asan`
 # fills too).
 FUZZ_TARGETS := $(sort $(patsubst tests/fuzz/%_fuzz.c,%,$(wildcard tests/fuzz/*_fuzz.c)))
 FUZZ_BIN := $(FUZZ_TARGETS:%=$(BUILD)/tests/fuzz/%_fuzz)
 FUZZ_SECONDS ?= 60
-FUZZ_CC ?= clang
-FUZZ_WARN := -std=c11 -Wall -Wextra -Wno-unknown-warning-option -Wno-missing-field-initializers
+FUZZ_CC ?= clang-22
+FUZZ_WARN := -std=c23 -Wall -Wextra -Wno-unknown-warning-option -Wno-missing-field-initializers
 FUZZ_SAN := -fsanitize=address,undefined -fno-sanitize-recover=undefined
 # Set by the targets below when they call make for the clang build.
 FUZZ_ENGINE ?=
@@ -34,7 +34,7 @@ fuzz-build: ## Build the fuzzers with clang, in build-fuzz/
 		SAN="-fsanitize=fuzzer-no-link $(FUZZ_SAN)" WARN="$(FUZZ_WARN)" CONVERSION= \
 		FUZZ_ENGINE=-fsanitize=fuzzer fuzz-bins
 
-fuzz-regress: ## Replay every committed fuzz input under ASan and UBSan (gcc)
+fuzz-regress: ## Replay every committed fuzz input under ASan and UBSan
 	@$(MAKE) --no-print-directory BUILD=$(BUILD)-asan OPT="$(ASAN_OPT)" SAN="$(FUZZ_SAN)" fuzz-replay
 
 fuzz-smoke: fuzz-build ## Run each fuzzer for FUZZ_SECONDS=60, JOBS at a time

@@ -144,7 +144,7 @@ void check_contains(const struct check_at *at, const char *text, const char *par
 
 /* ---- aborts ---- */
 
-_Noreturn static void child_run(void (*fn)(void *arg), void *arg)
+[[noreturn]] static void child_run(void (*fn)(void *arg), void *arg)
 {
 	struct rlimit no_core = {0, 0};
 	int null = open("/dev/null", O_WRONLY);

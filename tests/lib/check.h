@@ -20,7 +20,6 @@
 #ifndef PAXFS_TESTS_LIB_CHECK_H
 #define PAXFS_TESTS_LIB_CHECK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

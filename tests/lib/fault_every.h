@@ -21,8 +21,6 @@
 #ifndef PAXFS_TESTS_LIB_FAULT_EVERY_H
 #define PAXFS_TESTS_LIB_FAULT_EVERY_H
 
-#include <stdbool.h>
-
 #define FAULT_RUNS_MAX 20000ul /* more are a scenario that does not get on */
 
 struct fault {

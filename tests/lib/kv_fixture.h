@@ -63,7 +63,8 @@ void kvf_start_all(struct kvf *f);
 void kvf_remove(const char *path); /* rm -r */
 void kvf_copy(const char *from, const char *to); /* cp -r */
 /* For kvf_start, after its fork. The node writes "code text" to @pipe_fd. */
-_Noreturn void kvf__exec_node(const struct kv_node_config *cfg, int pipe_fd, const char *log_path);
+[[noreturn]] void kvf__exec_node(const struct kv_node_config *cfg, int pipe_fd,
+				 const char *log_path);
 
 /* ---- on a fiber ---- */
 

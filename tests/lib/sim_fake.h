@@ -3,7 +3,6 @@
 #ifndef PAXFS_TESTS_LIB_SIM_FAKE_H
 #define PAXFS_TESTS_LIB_SIM_FAKE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct sim_fake {

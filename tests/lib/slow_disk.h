@@ -4,7 +4,6 @@
 #define PAXFS_TESTS_LIB_SLOW_DISK_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 struct slow_disk {
 	atomic_bool blobs, tables; /* these files are slow */

@@ -2,8 +2,6 @@
 #ifndef PAXFS_TESTS_LIB_SPOIL_H
 #define PAXFS_TESTS_LIB_SPOIL_H
 
-#include <stdbool.h>
-
 #define SPOIL_RUN 64u
 
 /* In each file of @dir that matches @pattern, changes a byte of the first run of SPOIL_RUN times

@@ -3,8 +3,6 @@
 #ifndef PAXFS_TESTS_LIB_WAL_DISK_H
 #define PAXFS_TESTS_LIB_WAL_DISK_H
 
-#include <stdbool.h>
-
 #include "tests/lib/wal_fault.h"
 #include "wal/wal_format.h"
 

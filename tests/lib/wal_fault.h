@@ -8,8 +8,6 @@
 #ifndef PAXFS_TESTS_LIB_WAL_FAULT_H
 #define PAXFS_TESTS_LIB_WAL_FAULT_H
 
-#include <stdbool.h>
-
 #include "wal/wal_device.h"
 
 struct wal_fault;

@@ -4,7 +4,6 @@
 #define PAXFS_TESTS_LIB_WAL_FIXTURE_H
 
 #include <pthread.h>
-#include <stdbool.h>
 
 #include "wal/wal.h"
 #include "wal/wal_device.h"

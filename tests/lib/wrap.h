@@ -3,7 +3,7 @@
 #define PAXFS_TESTS_LIB_WRAP_H
 
 #define WRAP(type, name, ...)                                                                      \
-	__typeof__(name) __wrap_##name;                                                            \
+	typeof(name) __wrap_##name;                                                                \
 	type __wrap_##name(__VA_ARGS__)
 #define UNUSED __attribute__((unused))
 

@@ -36,7 +36,7 @@ run() { # run FINDING SETTINGS COMMAND... <FILES: first, the tool must report th
 	verdict $? "$out"
 }
 
-for tool in cppcheck clang-tidy clang; do
+for tool in cppcheck clang-tidy-22 clang-22; do
 	command -v $tool >/dev/null || { echo "$tool is missing: run ./deps.sh"; echo "0 passed, 1 failed"; exit 1; }
 done
 all=$(c_files "${CODE_FOLDERS[@]}" | grep '\.c$' | grep -vxF $flawed)
@@ -47,20 +47,20 @@ foreign+=(-isystem "${BUILD:-build}/csi") # the output of protoc-c
 if [ "${1:-}" = --clang ]; then
 	glibc=tests/lint/model/new_glibc.h
 	read -ra conversion <<<"${CONVERSION:-}"
-	clang=(clang -fsyntax-only "${flags[@]:1}" "${foreign[@]}" -include "$glibc" "${@:2}" {})
+	clang=(clang-22 -fsyntax-only "${flags[@]:1}" "${foreign[@]}" -include "$glibc" "${@:2}" {})
 	run array-bounds "$(<$glibc)" "${clang[@]}" "${conversion[@]}" < <(grep -v ^tests/ <<<"$all")
 	run array-bounds "$(<$glibc)" "${clang[@]}" < <(grep ^tests/ <<<"$all")
 else
 	files=$(grep -xFf <(without_old_files <<<"$all" && new_code_since 11f7e6d7 2>/dev/null) <<<"$all")
 	[ $# -eq 0 ] || files=$(printf '%s\n' "$@")
 	[ -n "${CPPCHECK_ALL:-}" ] || all=$files
-	# cppcheck is three times as fast as clang-tidy.
+	# cppcheck is three times as fast as clang-tidy. It knows no newer standard than C11, but reads our C23.
 	LINT_FILES=${LINT_FILES:+$((3 * LINT_FILES))} run arrayIndexOutOfBounds "$(cat tests/lint/cppcheck.*)" \
 		cppcheck -q --std=c11 --error-exitcode=1 --inline-suppr --enable=warning,portability \
 		--library=posix,gnu,tests/lint/cppcheck.cfg --suppressions-list=tests/lint/cppcheck.suppress \
 		--template='{file}:{line}: {message} [{id}]' -DPAXFS_BASE_CHECK_H "${flags[@]}" {} <<<"$all"
 	run uninitialized.UndefReturn "$(cat .clang-tidy tests/.clang-tidy)" \
-		clang-tidy --quiet {} -- -std=c11 "${flags[@]}" "${foreign[@]}" \
+		clang-tidy-22 --quiet {} -- -std=c23 "${flags[@]}" "${foreign[@]}" \
 		-Xclang -analyzer-config -Xclang "max-nodes=${TIDY_STEPS:-15000}" <<<"$files"
 fi
 echo "$passed passed, $failed failed"

@@ -105,7 +105,7 @@ if out=$(counts_cases) || [[ $out != *$'\n1 skipped\n'*$'\n1 passed, 2 failed' ]
 fi
 
 # A finding reaches the exit status. `make check` does without the analysers.
-if ! command -v clang-tidy >/dev/null; then
+if ! command -v clang-tidy-22 >/dev/null; then
 	echo "skip analyse.sh: clang-tidy is missing"
 elif "$here/analyse.sh" tests/lint/model/flawed.c >/dev/null; then
 	echo "analyse.sh: accepted a flawed file"

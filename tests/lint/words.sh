@@ -37,7 +37,7 @@ FILENAME !~ /\.[ch]$/ {
 	check($0)
 	next
 }
-/"/ && !/^[ \t]*(\/?\*[ \t]|_Static_assert)/ {
+/"/ && !/^[ \t]*(\/?\*[ \t]|_?[Ss]tatic_assert)/ {
 	gsub(/\\./, " ")
 	n = split($0, parts, "\"")
 	for (k = 2; k < n; k += 2)

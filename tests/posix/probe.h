@@ -7,7 +7,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
@@ -35,7 +34,7 @@ struct probe_suite {
 #define FAILS(f, e)   {.name = #f, .call = f, .want = e}
 #define FAILS_HERE(f, e) {.name = #f, .call = f, .want = e, .local = true}
 
-_Noreturn void probe_skip(const char *why); /* ends the case */
+[[noreturn]] void probe_skip(const char *why); /* ends the case */
 void probe_check(bool ok, const char *file, int line, const char *what);
 void probe_check_call(long rc, int want, const char *file, int line, const char *what);
 void probe_check_num(long long got, long long want, const char *file, int line, const char *what);

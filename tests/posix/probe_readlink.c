@@ -16,7 +16,7 @@ static void every_length(void)
 
 static void short_buffers(void)
 {
-	char b[8] = "........";
+	char b[] = "........";
 
 	DOES(symlink("abcdef", "l"));
 	WANT_EQ(readlink(see("l"), b, 3), 3);

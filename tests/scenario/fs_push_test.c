@@ -44,7 +44,7 @@ WRAP(uint64_t, net_conn_round_trip_ns, const struct net_conn *c UNUSED)
 	return wire.is_loopback ? 0 : NS_PER_US;
 }
 
-__typeof__(net_send) __real_net_send;
+typeof(net_send) __real_net_send;
 WRAP(int, net_send, struct net_conn *c, uint8_t type, uint16_t flags, uint64_t id,
      const struct slice *parts, unsigned n)
 {

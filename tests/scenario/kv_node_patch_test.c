@@ -24,7 +24,7 @@ static struct {
 	double list_load;
 } engine;
 
-#define WRAP(name) __typeof__(name) __real_##name, __wrap_##name
+#define WRAP(name) typeof(name) __real_##name, __wrap_##name
 WRAP(engine_install_finish);
 WRAP(engine_patch_move);
 WRAP(engine_patch_unmoved);

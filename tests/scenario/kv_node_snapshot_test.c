@@ -21,7 +21,7 @@ static struct kv_node *here; /* a node in the test's own process */
 
 static _Atomic uint64_t disk_free; /* of that node; 0: the real figure */
 static _Atomic uint64_t disk_garbage;
-static _Thread_local bool chunk_fills_disk;
+static thread_local bool chunk_fills_disk;
 
 static void setup(void)
 {
@@ -685,7 +685,7 @@ static void abandoned_story(struct kvf *k)
 
 static void an_abandoned_transfer_frees_garbage(void)
 {
-	_Static_assert(KVF_DEADLINE_NS < KV_SNAPSHOT_IDLE_NS, "the long timeout fails this test");
+	static_assert(KVF_DEADLINE_NS < KV_SNAPSHOT_IDLE_NS, "the long timeout fails this test");
 	run_here(abandoned_story);
 }
 

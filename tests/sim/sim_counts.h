@@ -3,8 +3,6 @@
 #ifndef PAXFS_TESTS_SIM_SIM_COUNTS_H
 #define PAXFS_TESTS_SIM_SIM_COUNTS_H
 
-#include <stdbool.h>
-
 /* The cold rot of this node takes records without an error, so only a tally can find it. */
 bool sim_scans_are_short(void);
 

@@ -3,8 +3,6 @@
 #ifndef PAXFS_TESTS_SIM_SIM_GENERATION_H
 #define PAXFS_TESTS_SIM_SIM_GENERATION_H
 
-#include <stdbool.h>
-
 #define SIM_GENERATIONS(X)                                                                         \
 	X(FIRST, "keys, files, leases, changing members and rescues, up to level 3")               \
 	X(VIEWS, "views, scrubs, closed stores, stores that begin above level 1")                  \

@@ -3,8 +3,6 @@
 #ifndef PAXFS_TESTS_SIM_SIM_MOMENTS_H
 #define PAXFS_TESTS_SIM_SIM_MOMENTS_H
 
-#include <stdbool.h>
-
 #include "base/slice.h"
 
 struct tsm;

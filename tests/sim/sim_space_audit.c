@@ -3,10 +3,10 @@
 #include "kv/engine/engine.h"
 #include "kv/space/space.h"
 
-__typeof__(engine_space) __real_engine_space, __wrap_engine_space;
-__typeof__(space_plan) __real_space_plan, __wrap_space_plan;
-__typeof__(space_settle) __real_space_settle, __wrap_space_settle;
-__typeof__(space_admit) __real_space_admit, __wrap_space_admit;
+typeof(engine_space) __real_engine_space, __wrap_engine_space;
+typeof(space_plan) __real_space_plan, __wrap_space_plan;
+typeof(space_settle) __real_space_settle, __wrap_space_settle;
+typeof(space_admit) __real_space_admit, __wrap_space_admit;
 
 /* No other thread runs between a node's look at its disk and its plan. */
 static struct engine_space disk;

@@ -5,7 +5,6 @@
 #ifndef PAXFS_TESTS_SIM_SIM_SWARM_H
 #define PAXFS_TESTS_SIM_SIM_SWARM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "tests/sim/faults/sim_attack.h"

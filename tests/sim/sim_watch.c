@@ -409,10 +409,10 @@ static void check_writes(uint32_t group, uint64_t slot, uint32_t crc)
 	sim_hash(&crc, sizeof(crc));
 }
 
-__typeof__(tsm_begin_entry) __real_tsm_begin_entry, __wrap_tsm_begin_entry;
-__typeof__(tsm_end_entry) __real_tsm_end_entry, __wrap_tsm_end_entry;
-__typeof__(engine_put) __real_engine_put, __wrap_engine_put;
-__typeof__(engine_del) __real_engine_del, __wrap_engine_del;
+typeof(tsm_begin_entry) __real_tsm_begin_entry, __wrap_tsm_begin_entry;
+typeof(tsm_end_entry) __real_tsm_end_entry, __wrap_tsm_end_entry;
+typeof(engine_put) __real_engine_put, __wrap_engine_put;
+typeof(engine_del) __real_engine_del, __wrap_engine_del;
 
 void __wrap_tsm_begin_entry(struct tsm *t, uint64_t slot, uint64_t clock_ns)
 {

@@ -3,7 +3,6 @@
 #ifndef PAXFS_TESTS_SIM_SIM_WATCH_H
 #define PAXFS_TESTS_SIM_SIM_WATCH_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct sim_node;

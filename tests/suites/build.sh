@@ -6,6 +6,9 @@
 top=$(cd "$suites_dir/../.." && pwd)
 PARTS=(base net wal consensus txn fs) # the libraries to build
 TARGETS=("${PARTS[@]/#/lib}")
+# shellcheck disable=SC2016 # expanded by make
+COMPILER=$(MAKEFLAGS='' make -s --no-print-directory -C "$top" --eval 'compiler: ; @echo $(CC)' compiler)
+export CCACHE_DISABLE=1
 
 sources() {
 	# shellcheck source=tests/folders.sh
@@ -16,13 +19,12 @@ sources() {
 made() { # made DIR BUILD [VARIABLE...]: no debug information, which has the directory's name in it
 	local dir=$1 build=$2
 	shift 2
-	make -s -C "$dir/src" -j4 BUILD="$build" OPT=-O1 CC="${CC:-$(compiler)}" "$@" \
+	make -s -C "$dir/src" -j4 BUILD="$build" OPT=-O1 CC="${CC:-$COMPILER}" "$@" \
 		"${TARGETS[@]/%/.a}" >"$DISK/make.$build.log" 2>&1 || {
 		tail -n 20 "$DISK/make.$build.log"
 		return 1
 	}
 }
-compiler() { PATH=/usr/bin:/bin command -v gcc; } # no cache of results
 objects() { (cd "$1" && find . -name '*.[oa]' -type f -print0 | sort -z | xargs -0 sha256sum); }
 same_objects() { # same_objects DIR: as many as on the disk, and those
 	objects "$DISK/src/out" >"$DISK/want"
@@ -50,7 +52,7 @@ make_compiler() { # one that works where the sources are on the other mount, eve
 case \$PWD in
 $A*) [ \$((\$\$ % 2)) = 0 ] && cd "$B\${PWD#"$A"}" ;;
 esac
-exec $(compiler) "\$@"
+exec $COMPILER "\$@"
 EOC
 	chmod +x "$DISK/cc"
 }
@@ -61,15 +63,15 @@ one_make() {
 }
 nothing_left() { # neither mount's make finds anything older than what it comes from
 	for d in "$A" "$B"; do
-		make -q -C "$d/src" BUILD=out OPT=-O1 CC="$(compiler)" out/libfs.a
-		make -q -C "$d/src" BUILD=third OPT=-O1 CC="$(compiler)" third/libfs.a
+		make -q -C "$d/src" BUILD=out OPT=-O1 CC="$COMPILER" out/libfs.a
+		make -q -C "$d/src" BUILD=third OPT=-O1 CC="$COMPILER" third/libfs.a
 	done
 }
 one_changed() { # a header changed through one mount makes the other's make build just what includes it
 	echo >>"$A/src/base/crc32c.h"
-	fails make -q -C "$B/src" BUILD=out OPT=-O1 CC="$(compiler)" out/libbase.a
+	fails make -q -C "$B/src" BUILD=out OPT=-O1 CC="$COMPILER" out/libbase.a
 	made_in "$B" out
-	make -q -C "$A/src" BUILD=out OPT=-O1 CC="$(compiler)" out/libbase.a
+	make -q -C "$A/src" BUILD=out OPT=-O1 CC="$COMPILER" out/libbase.a
 }
 clean() {
 	rm -r "$B/src"

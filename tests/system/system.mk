@@ -17,7 +17,8 @@ $(BUILD)/tests/system/programs/bystander: private LIBS += -llmdb
 $(BUILD)/tests/system/programs/coherence: $(BUILD)/tests/system/programs/coherence_races.o
 $(BUILD)/tests/system/programs/spread_tables: $(BUILD)/tests/lib/kv_engine_tables.o
 
-# Released versions, built from this clone's history. Only the command stays: the Makefile would read their *.d files.
+# Released versions, built from this clone's history with Debian's compiler, as their packages were.
+# Only the command stays: the Makefile would read their *.d files.
 RELEASES := e8a9d79 8326efc 564c833a 11f7e6d7 716af911 a3c23f6a
 .PHONY: releases
 releases: $(RELEASES:%=$(BUILD)/releases/%/paxfs) ## Build the released versions that tests run beside this one
@@ -28,7 +29,7 @@ $(BUILD)/releases/%/paxfs:
 		{ git -c safe.directory='*' archive -o "$$tree/tar" $* || \
 			! echo "commit $* is missing: use a clone with its whole history"; } && \
 		tar -C "$$tree" -xf "$$tree/tar" && \
-		$(MAKE) -s -C "$$tree" BUILD=build OPT='-O0 -pipe' WARN='-std=c11 -w' CONVERSION= SAN= all >/dev/null && \
+		$(MAKE) -s -C "$$tree" BUILD=build CC=/usr/bin/gcc OPT='-O0 -pipe' WARN='-std=c11 -w' CONVERSION= SAN= all >/dev/null && \
 		mv "$$tree/build/paxfs" $@
 
 $(BUILD)/paxfs: $(if $(findstring thread,$(SAN)),$(BUILD)/tests/system/programs/tsan_join.o)

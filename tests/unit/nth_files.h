@@ -8,8 +8,6 @@
 #ifndef PAXFS_TESTS_UNIT_NTH_FILES_H
 #define PAXFS_TESTS_UNIT_NTH_FILES_H
 
-#include <stdbool.h>
-
 #define NTH_DIE (-1) /* instead of an errno: half of a write is done, then the process is gone */
 #define NTH_DEAD_STATUS 77
 

@@ -8,8 +8,6 @@
 #ifndef PAXFS_TOOLS_ASK_INTERRUPT_H
 #define PAXFS_TOOLS_ASK_INTERRUPT_H
 
-#include <stdbool.h>
-
 struct loop_async;
 
 /* Until interrupt_release(), which gives both signals back to whom they had. @wake is borrowed.

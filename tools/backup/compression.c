@@ -40,7 +40,7 @@ static const struct method {
 };
 static const struct method *const gzip = &methods[0], *const zstd = &methods[1];
 
-#define POINTER(name) __typeof__(&archive_##name)(name);
+#define POINTER(name) typeof (&archive_##name)(name);
 struct compression {
 	COMPRESSION_FUNCTIONS(POINTER)
 	struct archive *archive;

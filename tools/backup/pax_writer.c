@@ -24,7 +24,7 @@
 #define AT_PREFIX   345u /* the front of a long path */
 #define AT_ID	    500u /* of the backup, in the first header; tar does not use these bytes */
 
-#define POINTER(name) __typeof__(&archive_##name)(name);
+#define POINTER(name) typeof (&archive_##name)(name);
 struct pax_writer {
 	PAX_FUNCTIONS(POINTER)
 	struct archive *archive;

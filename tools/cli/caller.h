@@ -2,8 +2,6 @@
 #ifndef PAXFS_TOOLS_CLI_CALLER_H
 #define PAXFS_TOOLS_CLI_CALLER_H
 
-#include <stdbool.h>
-
 #include "fs/fs.h"
 
 /* The effective user and group; through sudo, those of who called sudo. */

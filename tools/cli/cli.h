@@ -2,8 +2,6 @@
 #ifndef PAXFS_TOOLS_CLI_CLI_H
 #define PAXFS_TOOLS_CLI_CLI_H
 
-#include <stdbool.h>
-
 #include "base/parse.h"
 #include "fs/fs.h"
 #include "kv/access/access.h"

@@ -3,8 +3,6 @@
 #ifndef PAXFS_TOOLS_CLI_HOST_NAMES_H
 #define PAXFS_TOOLS_CLI_HOST_NAMES_H
 
-#include <stdbool.h>
-
 /* @named: the endpoints, with ports. @numeric: their addresses at the start, or "". Copies both.
  * Returns whether there is any name to follow. */
 bool host_names_init(const char *named, const char *numeric);

@@ -2,7 +2,6 @@
 #ifndef PAXFS_TOOLS_CLI_QUEUE_WATCH_H
 #define PAXFS_TOOLS_CLI_QUEUE_WATCH_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "mount/queue_protocol.h"

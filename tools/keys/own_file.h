@@ -3,7 +3,6 @@
 #define PAXFS_TOOLS_KEYS_OWN_FILE_H
 
 #include <pthread.h>
-#include <stdbool.h>
 
 /* As openat(2), but fails with EPERM if others own the file or may write it. */
 int own_file_open(int dir, const char *name, int flags);

@@ -80,8 +80,8 @@ static void tell(int fd, pid_t pid, pid_t self)
 }
 
 /* What may wait comes last: until then all others have been told. */
-static _Noreturn void search(const char *top, const pid_t *without, unsigned count, pid_t self,
-			     int fd)
+[[noreturn]] static void search(const char *top, const pid_t *without, unsigned count, pid_t self,
+				int fd)
 {
 	pid_t *rest = NULL;
 	size_t rests = 0;

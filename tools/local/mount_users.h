@@ -2,7 +2,6 @@
 #ifndef PAXFS_TOOLS_LOCAL_MOUNT_USERS_H
 #define PAXFS_TOOLS_LOCAL_MOUNT_USERS_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #define MOUNT_USERS_MAX 64u

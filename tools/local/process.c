@@ -283,7 +283,7 @@ static const char *own_path(char *path, size_t size)
 	return path;
 }
 
-static _Noreturn void child(char *const *argv, const char *pid_path, int ready_fd)
+[[noreturn]] static void child(char *const *argv, const char *pid_path, int ready_fd)
 {
 	unsigned n = 0;
 	char fd_text[16], path[PATH_MAX];

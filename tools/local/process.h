@@ -3,7 +3,6 @@
 #ifndef PAXFS_TOOLS_LOCAL_PROCESS_H
 #define PAXFS_TOOLS_LOCAL_PROCESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -27,7 +27,7 @@ struct glyph {
 /* Widths are those of UTF-8, whatever the user's locale is. */
 static unsigned columns_of(uint32_t code)
 {
-	static _Thread_local locale_t utf8;
+	static thread_local locale_t utf8;
 	locale_t before;
 	int width;
 

@@ -2,7 +2,6 @@
 #ifndef PAXFS_TOOLS_TXN_MOUNT_TABLE_H
 #define PAXFS_TOOLS_TXN_MOUNT_TABLE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "mount/mount_row.h"

@@ -122,7 +122,7 @@ void replay_end(struct replay *r)
 
 const char *replay_rewind(struct replay *r)
 {
-	_Static_assert(REPLAY_KEPT_MIB == 64, "the text below");
+	static_assert(REPLAY_KEPT_MIB == 64, "the text below");
 	if (r->overflow)
 		return "the command has read more than 64 MiB from a pipe, or shared it with "
 		       "another reader; redirect standard input from a file";

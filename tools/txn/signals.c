@@ -109,7 +109,7 @@ void signals_die(void)
 
 /* ---- the witness ---- */
 
-static _Noreturn void witness_run(int fd)
+[[noreturn]] static void witness_run(int fd)
 {
 	const struct timespec wait = {.tv_nsec = WITNESS_WAIT_NS};
 	siginfo_t asked, got;

@@ -4,7 +4,6 @@
 #define PAXFS_TOOLS_TXN_SIGNALS_H
 
 #include <signal.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 void signals_catch(void); /* from now on interrupts end system calls with EINTR, and are counted */
@@ -17,7 +16,7 @@ void signals_unblock(void);
 void signals_restore(void); /* in a child: as they were when the program started */
 
 /* Ends the process as the first interrupt would have. */
-_Noreturn void signals_die(void);
+[[noreturn]] void signals_die(void);
 
 /* A signal to the process group reaches the command by itself; one to this process must be passed
  * on. The kernel does not tell them apart. So an idle process in the group says whether it got it,

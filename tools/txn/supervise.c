@@ -16,7 +16,8 @@
 #include "tools/txn/signals.h"
 
 /* A byte on @refusal says that the command did not run. */
-static _Noreturn void become_command(const struct supervised *s, const struct child *c, int refusal)
+[[noreturn]] static void become_command(const struct supervised *s, const struct child *c,
+					int refusal)
 {
 	int why;
 

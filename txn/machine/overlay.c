@@ -10,7 +10,7 @@
 #define FETCH_KEYS TXN_GROUPS_MAX /* of one fetch of keys: each may lie in another group */
 #define RECENT_BITS 8u
 
-_Static_assert((VALUE_SIZE_MAX + 64u) * FETCH_KEYS < REPLY_SIZE_MAX, "a reply holds any values");
+static_assert((VALUE_SIZE_MAX + 64u) * FETCH_KEYS < REPLY_SIZE_MAX, "a reply holds any values");
 
 RB_HEAD(txn_entries, txn_entry);
 RB_HEAD(txn_ranges, txn_range);
@@ -36,8 +36,8 @@ struct txn_overlay {
 	int err;
 };
 
-_Static_assert(TXN_CONDS_MAX <= TXN_MUTS_MAX, "places has all conditions");
-_Static_assert(TXN_READS_MAX <= TXN_MUTS_MAX, "places has all reads");
+static_assert(TXN_CONDS_MAX <= TXN_MUTS_MAX, "places has all conditions");
+static_assert(TXN_READS_MAX <= TXN_MUTS_MAX, "places has all reads");
 
 static int entry_cmp(const struct txn_entry *a, const struct txn_entry *b)
 {

@@ -31,8 +31,8 @@ uint32_t tsm_command_verdict(struct slice command)
 	return verdict;
 }
 
-_Static_assert(PART_VERDICTS == (TSM_AT_QUOTA | TSM_NO_SPACE), "verdicts are flags of parts");
-_Static_assert((PART_VERDICTS | PART_CLAIMED) <= ONE_BYTE_MAX, "a verdict changes no length");
+static_assert(PART_VERDICTS == (TSM_AT_QUOTA | TSM_NO_SPACE), "verdicts are flags of parts");
+static_assert((PART_VERDICTS | PART_CLAIMED) <= ONE_BYTE_MAX, "a verdict changes no length");
 
 void tsm_command_set_verdict(uint8_t *command, size_t len, uint32_t verdict)
 {

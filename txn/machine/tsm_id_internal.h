@@ -2,7 +2,6 @@
 #ifndef PAXFS_TXN_TSM_ID_INTERNAL_H
 #define PAXFS_TXN_TSM_ID_INTERNAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct txn_id {

@@ -10,8 +10,8 @@
 #define SLOT_BITS   46u
 #define SLOT_MASK   ((1ull << SLOT_BITS) - 1)
 
-_Static_assert((uint64_t)TAG_LOST << 56 > TSM_STAMP_MAX, "no version begins with a tag");
-_Static_assert(GROUPS_MAX <= 1u << (56 - SLOT_BITS), "a group fits between tag and slot");
+static_assert((uint64_t)TAG_LOST << 56 > TSM_STAMP_MAX, "no version begins with a tag");
+static_assert(GROUPS_MAX <= 1u << (56 - SLOT_BITS), "a group fits between tag and slot");
 
 bool tsm_stored_is_lost(struct slice stored)
 {

@@ -47,11 +47,11 @@ static const char *const names[CALL_COUNT] = {"write",	"pwrite",    "open",
 static _Atomic(ssize_t (*)(const struct rocks_call *)) on_no_space;
 static const struct rocks_watcher *_Atomic watcher;
 static _Atomic uint64_t flush_written;
-static _Thread_local bool flushes, was_refused, keeps_files, probes, missed;
-static _Thread_local uint64_t waited_ns;
-static _Thread_local enum rocks_reads may_read;
-static _Thread_local unsigned failed_reads;
-static _Thread_local unsigned awaited; /* a bit for each call; see rocks__hooks_await() */
+static thread_local bool flushes, was_refused, keeps_files, probes, missed;
+static thread_local uint64_t waited_ns;
+static thread_local enum rocks_reads may_read;
+static thread_local unsigned failed_reads;
+static thread_local unsigned awaited; /* a bit for each call; see rocks__hooks_await() */
 
 /* The next definition: of a sanitizer, a preloaded library, or the C library. */
 static union function next(enum call call)
@@ -364,7 +364,7 @@ const char *rocks__hook_missed(bool has_read)
 }
 
 /* A RocksDB that was built with _FILE_OFFSET_BITS=64 calls these. */
-_Static_assert(sizeof(off_t) == sizeof(off64_t), "both names mean the same call");
+static_assert(sizeof(off_t) == sizeof(off64_t), "both names mean the same call");
 ssize_t rocks__libc_pwrite64(int fd, const void *p, size_t len, off_t at) __asm__("pwrite64")
 	__attribute__((weak, alias("pwrite")));
 ssize_t rocks__libc_pread64(int fd, void *p, size_t len, off_t at) __asm__("pread64")

@@ -5,7 +5,6 @@
 #ifndef PAXFS_KV_ENGINE_ROCKS_CALLS_H
 #define PAXFS_KV_ENGINE_ROCKS_CALLS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

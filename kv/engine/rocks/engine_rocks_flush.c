@@ -15,7 +15,7 @@
 
 #define RECORD_OVERHEAD 32u /* of a record in a memtable, beside its place in a batch: more than it is */
 
-static _Noreturn void broken(struct rocks *r, const char *why)
+[[noreturn]] static void broken(struct rocks *r, const char *why)
 {
 	(void)rocks__manifest_mend(r->manifest);
 	if (r->broken)

@@ -2,7 +2,6 @@
 #ifndef PAXFS_KV_ENGINE_ROCKS_SEAL_H
 #define PAXFS_KV_ENGINE_ROCKS_SEAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/msg.h"

@@ -2,7 +2,6 @@
 #ifndef PAXFS_KV_ENGINE_ROCKS_TOMBSTONES_H
 #define PAXFS_KV_ENGINE_ROCKS_TOMBSTONES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define ROCKS_TOMBSTONES_MIN 32u /* a table with fewer waits for RocksDB's usual merges */

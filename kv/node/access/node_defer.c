@@ -11,7 +11,7 @@
 #define DELAY_NS    (3 * NS_PER_S)    /* a lock waits at most so long for its holder's expiry */
 #define REST_FACTOR 4u		      /* a search for space rests so much longer than it took */
 
-_Static_assert(SEARCH_NS < DELAY_NS, "a lock outwaits the search that expires its holder");
+static_assert(SEARCH_NS < DELAY_NS, "a lock outwaits the search that expires its holder");
 
 /* Freeing takes seconds, so it begins while writers still have the lesser of these two. They need
  * it only if they have used half of the free space during the silence. */

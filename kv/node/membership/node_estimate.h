@@ -3,7 +3,6 @@
 #ifndef PAXFS_KV_NODE_ESTIMATE_H
 #define PAXFS_KV_NODE_ESTIMATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define KV_STATUS_ESTIMATES 20u /* for one KV_STATUS: all groups of a new store */

@@ -5,7 +5,7 @@
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_rescue.h"
 
-_Static_assert(KV_RESCUE_EPOCH_MAX == PAXOS_EPOCH_MAX, "the decoder admits only valid epochs");
+static_assert(KV_RESCUE_EPOCH_MAX == PAXOS_EPOCH_MAX, "the decoder admits only valid epochs");
 
 static void schedule(struct node_group *g, struct kv_job *job, void (*done)(struct kv_job *job))
 {

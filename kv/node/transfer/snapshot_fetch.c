@@ -23,7 +23,7 @@
 #define EXCESS_NS      (60 * NS_PER_S) /* a low estimate is remembered so long, */
 #define EXCESS_COPIES  16u	       /* plus so many times the failed copy's duration */
 
-_Static_assert(REST_FULL_NS + LACKS_NS < SPACE_LACKS_NS, "a resting member still counts as full");
+static_assert(REST_FULL_NS + LACKS_NS < SPACE_LACKS_NS, "a resting member still counts as full");
 
 static void log_end(const struct snapshot_fetch *f, int err)
 {

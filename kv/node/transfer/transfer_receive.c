@@ -13,7 +13,7 @@
 #define CALL_TRIES     8u
 #define PACE_CREDIT_NS (50 * NS_PER_MS) /* of the rate, saved up while calls took their time */
 
-_Static_assert(CALL_NS + BACKOFF_NS_MAX < KV_SNAPSHOT_IDLE_NS, "a lost call restarts no transfer");
+static_assert(CALL_NS + BACKOFF_NS_MAX < KV_SNAPSHOT_IDLE_NS, "a lost call restarts no transfer");
 
 /* ---- stages ---- */
 

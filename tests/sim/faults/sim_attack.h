@@ -4,7 +4,6 @@
 #ifndef PAXFS_TESTS_SIM_FAULTS_SIM_ATTACK_H
 #define PAXFS_TESTS_SIM_FAULTS_SIM_ATTACK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct tsm;

@@ -2,7 +2,6 @@
 #ifndef PAXFS_TESTS_SIM_FAULTS_SIM_EVICT_H
 #define PAXFS_TESTS_SIM_FAULTS_SIM_EVICT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* One at a time. @done hears whether it is closed in every group: not if that took too long. */

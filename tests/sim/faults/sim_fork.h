@@ -2,8 +2,6 @@
 #ifndef PAXFS_TESTS_SIM_FAULTS_SIM_FORK_H
 #define PAXFS_TESTS_SIM_FAULTS_SIM_FORK_H
 
-#include <stdbool.h>
-
 extern bool sim_fork_begun; /* until then, no replica may find another history */
 
 void sim_fork_run(void); /* on a cluster at rest; it does nothing if the cluster does not fit */

@@ -2,8 +2,6 @@
 #ifndef PAXFS_TESTS_SIM_SIM_MEND_H
 #define PAXFS_TESTS_SIM_SIM_MEND_H
 
-#include <stdbool.h>
-
 struct sim_node;
 
 /* Rots a few flushed values. Nodes with another @half (0 or 1) lose other keys. False: it has none.

@@ -11,8 +11,6 @@
 #ifndef PAXFS_TESTS_SIM_FAULTS_SIM_NEMESIS_H
 #define PAXFS_TESTS_SIM_FAULTS_SIM_NEMESIS_H
 
-#include <stdbool.h>
-
 bool sim_nemesis_has_room(void); /* for faults of others: no disk is damaged */
 void sim_nemesis_start(void);	    /* draws kinds and rates */
 void sim_nemesis_start_harmless(void); /* only faults that a restart or time repairs */

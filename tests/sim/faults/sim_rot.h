@@ -3,7 +3,6 @@
 #ifndef PAXFS_TESTS_SIM_FAULTS_SIM_ROT_H
 #define PAXFS_TESTS_SIM_FAULTS_SIM_ROT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct sim_disk;

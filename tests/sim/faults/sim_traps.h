@@ -2,7 +2,6 @@
 #ifndef PAXFS_TESTS_SIM_FAULTS_SIM_TRAPS_H
 #define PAXFS_TESTS_SIM_FAULTS_SIM_TRAPS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct paxos_message;

@@ -5,7 +5,6 @@
 #ifndef PAXFS_TESTS_SIM_WORKLOADS_SIM_BELLS_H
 #define PAXFS_TESTS_SIM_WORKLOADS_SIM_BELLS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct fiber_sched;

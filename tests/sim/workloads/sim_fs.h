@@ -12,7 +12,6 @@
 #ifndef PAXFS_TESTS_SIM_WORKLOADS_SIM_FS_H
 #define PAXFS_TESTS_SIM_WORKLOADS_SIM_FS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct sim_fs_config {

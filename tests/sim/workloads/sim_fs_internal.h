@@ -354,7 +354,7 @@ struct fsim_inode {
 	UT_hash_handle hh;
 };
 
-_Noreturn void fsim__wrong(const struct fsim_call *c, const char *why); /* by the model */
+[[noreturn]] void fsim__wrong(const struct fsim_call *c, const char *why); /* by the model */
 void fsim__must(const struct fsim_call *c, bool holds, const char *why);
 struct fsim_version *fsim__set(const struct fsim_call *c, enum fsim_what what, uint64_t ino, uint32_t n,
 			       uint64_t v, struct slice data);

@@ -20,7 +20,7 @@ struct spans { /* of time, ascending, apart */
 	} s[SPANS_MAX];
 };
 
-static _Noreturn void wrong(const struct fsim_call *c, const char *why)
+[[noreturn]] static void wrong(const struct fsim_call *c, const char *why)
 {
 	sim_violation("file system: %s\nthat was at no moment true: %s", fsim__text(c), why);
 }

@@ -48,7 +48,7 @@ const char *fsim__text(const struct fsim_call *c)
 	return text;
 }
 
-_Noreturn void fsim__wrong(const struct fsim_call *c, const char *why)
+[[noreturn]] void fsim__wrong(const struct fsim_call *c, const char *why)
 {
 	sim_violation("file system: %s\nby the model: %s", fsim__text(c), why);
 }

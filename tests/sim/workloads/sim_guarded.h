@@ -2,7 +2,6 @@
 #ifndef PAXFS_TESTS_SIM_WORKLOADS_SIM_GUARDED_H
 #define PAXFS_TESTS_SIM_WORKLOADS_SIM_GUARDED_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 void sim_guarded_start(void);

@@ -3,8 +3,6 @@
 #ifndef PAXFS_TESTS_SIM_WORKLOADS_SIM_SHARDS_H
 #define PAXFS_TESTS_SIM_WORKLOADS_SIM_SHARDS_H
 
-#include <stdbool.h>
-
 void sim_shards_enable(void); /* before the cluster starts */
 void sim_shards_start(void);  /* when faults begin; sets their traps too */
 void sim_shards_stop(void);

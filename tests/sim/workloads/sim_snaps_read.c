@@ -164,6 +164,8 @@ struct noting { /* the file system gives errors of the store other meanings */
 	int err;
 };
 
+/* GCC would guess that other executors call it too, and warn that they are too small. */
+[[gnu::noinline]]
 static int noting_exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
 {
 	struct noting *n = container_of(x, struct noting, pinned.executor);

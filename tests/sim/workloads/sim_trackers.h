@@ -2,8 +2,6 @@
 #ifndef PAXFS_TESTS_SIM_WORKLOADS_SIM_TRACKERS_H
 #define PAXFS_TESTS_SIM_WORKLOADS_SIM_TRACKERS_H
 
-#include <stdbool.h>
-
 void sim_trackers_start(bool with_writers);
 void sim_trackers_finish(void);	  /* no more changes, and no more faults of the subscribers */
 bool sim_trackers_finished(void); /* the writers have stopped */

@@ -392,7 +392,7 @@ static struct event *choose(struct event *head, const struct event *after, bool 
 	return NULL;
 }
 
-static _Noreturn void fail(const struct event *v, uint32_t fitting)
+[[noreturn]] static void fail(const struct event *v, uint32_t fitting)
 {
 	static const char *const hows[] = {"a plain call", "a commit", "a validated view"};
 

@@ -2,8 +2,6 @@
 #ifndef PAXFS_TESTS_SIM_SIM_VOLUMES_H
 #define PAXFS_TESTS_SIM_SIM_VOLUMES_H
 
-#include <stdbool.h>
-
 /* All do nothing without sim_cluster_config.volumes. */
 void sim_volumes_start(void);
 void sim_volumes_finish(void);

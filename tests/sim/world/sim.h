@@ -13,7 +13,6 @@
 #ifndef PAXFS_TESTS_SIM_WORLD_SIM_H
 #define PAXFS_TESTS_SIM_WORLD_SIM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -59,7 +58,7 @@ uint64_t sim_trace_hash(void);
 extern bool sim_trace_on;
 
 /* A promise was broken: prints what, seed, time and the last lines of the trace, and ends the run. */
-_Noreturn void sim_violation(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+[[noreturn]] void sim_violation(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
 /* ---- machines and processes ---- */
 
@@ -100,7 +99,7 @@ void sim_machine_init(struct sim_machine *m, uint32_t id, struct sim_disk *disk)
 struct sim_proc *sim_proc_start(const char *name, struct sim_machine *m, void (*main)(void *arg),
 				void *arg);
 void sim_proc_kill(struct sim_proc *p); /* now: SIGKILL. Not from one of its own threads */
-_Noreturn void sim_proc_die(const char *why); /* the running process ends itself */
+[[noreturn]] void sim_proc_die(const char *why);      /* the running process ends itself */
 void sim_proc_pause(struct sim_proc *p, uint64_t ns); /* SIGSTOP, SIGCONT after so long */
 void sim_proc_resume(struct sim_proc *p);
 struct sim_proc *sim_self(void); /* the process of the running thread; NULL: the world itself */

@@ -48,7 +48,7 @@ struct net_badge { /* as a record of the handshake */
 	struct net_public key, signer;
 	uint8_t crc[4];
 };
-_Static_assert(sizeof(struct net_badge) == SIM_HANDSHAKE_SIZE, "sim_stream.c skips it");
+static_assert(sizeof(struct net_badge) == SIM_HANDSHAKE_SIZE, "sim_stream.c skips it");
 
 static uint32_t crc_of(const struct net_badge *b)
 {

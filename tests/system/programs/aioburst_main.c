@@ -18,7 +18,7 @@ static int fail(const char *what)
 
 static int burst(aio_context_t ctx, int fd, long size)
 {
-	static _Alignas(4096) char data[SIZE];
+	static alignas(4096) char data[SIZE];
 	static struct io_event done[DEPTH];
 	static struct iocb writes[DEPTH];
 	struct iocb *list[DEPTH];

@@ -6,7 +6,6 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -40,7 +39,7 @@ static struct {
 	int buffers, rounds;
 	long size; /* of each buffer */
 } shape = {1, ROUNDS, LINE};
-static _Alignas(PAGE) unsigned char memory[2][2 * MIB];
+static alignas(PAGE) unsigned char memory[2][2 * MIB];
 static int dirs[2], logs[2];
 static pthread_barrier_t gate;
 static aio_context_t context;

@@ -12,7 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
-static _Alignas(struct file_handle) char bytes[sizeof(struct file_handle) + MAX_HANDLE_SZ];
+static alignas(struct file_handle) char bytes[sizeof(struct file_handle) + MAX_HANDLE_SZ];
 
 static int must(long result, const char *what)
 {
@@ -28,7 +28,7 @@ static int open_handle(int mount, int flags)
 
 static void drain(int mount)
 {
-	_Alignas(struct dirent64) char page[512];
+	alignas(struct dirent64) char page[512];
 	const struct dirent64 *e;
 	off_t position = 0;
 	long len;

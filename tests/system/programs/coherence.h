@@ -11,7 +11,7 @@
 
 /* ---- coherence_main.c ---- */
 extern char file_a[4096], file_b[4096]; /* one file on two mounts, or two files on one */
-_Noreturn void __attribute__((format(printf, 1, 2))) fail(const char *format, ...);
+[[noreturn]] void __attribute__((format(printf, 1, 2))) fail(const char *format, ...);
 long must(long r, const char *what);
 int make(const char *path, size_t size, char fill);
 long size_of(int fd);

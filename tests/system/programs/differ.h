@@ -3,7 +3,6 @@
 #ifndef PAXFS_TESTS_SYSTEM_PROGRAMS_DIFFER_H
 #define PAXFS_TESTS_SYSTEM_PROGRAMS_DIFFER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/stat.h>
@@ -126,7 +125,7 @@ static inline bool call_has(const struct call *c, unsigned traits)
 }
 
 /* All functions borrow their arguments. */
-_Noreturn void give_up(const char *fact);
+[[noreturn]] void give_up(const char *fact);
 
 /* differ_calls.c */
 unsigned id_of(unsigned user); /* its uid and gid */

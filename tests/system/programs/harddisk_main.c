@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <fuse.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <unistd.h>
 

@@ -5,7 +5,6 @@
 #include <grp.h>
 #include <pthread.h>
 #include <sched.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -99,7 +98,7 @@ static void neighbours(void)
 /* Only the mapping keeps the file open for writing. Each call meets a new dirty page. */
 static void copies(void)
 {
-	static _Alignas(PAGE) char page[PAGE];
+	static alignas(PAGE) char page[PAGE];
 	int fd = open_on(0, "from", O_WRONLY), to = open_on(0, "to", O_RDWR), direct;
 	struct stat st;
 	char *map;

@@ -6,7 +6,6 @@
  */
 #include <fcntl.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -38,7 +37,7 @@ static void store(const char *path, char byte, bool stops)
 }
 
 /* A close would wait for the pages, so the descriptor stays open. */
-static _Noreturn void churn(const char *path)
+[[noreturn]] static void churn(const char *path)
 {
 	int fd = open(path, O_RDWR | O_CREAT, 0644);
 

@@ -3,7 +3,6 @@
 #define PAXFS_TESTS_SYSTEM_PAGERACE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -40,7 +40,7 @@ void io_begin(struct racer *r, const char *name, uint32_t offset, uint32_t lengt
 	r->call->since_ns = race_now_ns();
 }
 
-static _Noreturn void give_up(struct racer *r, const char *why)
+[[noreturn]] static void give_up(struct racer *r, const char *why)
 {
 	violation(r, "failed: %s", why);
 	r->race->model.over = true;

@@ -22,7 +22,7 @@
 
 static uint64_t round_ms = 1000;
 
-static _Noreturn void usage(FILE *to, int status)
+[[noreturn]] static void usage(FILE *to, int status)
 {
 	fputs("usage: pagerace [OPTION...] DIR [DIR2 [DIR3]]\n"
 	      "The DIRs are one directory, seen through one to three mounts.\n"
@@ -51,7 +51,7 @@ static _Noreturn void usage(FILE *to, int status)
 	exit(status);
 }
 
-static _Noreturn void refuse(const char *what, const char *text)
+[[noreturn]] static void refuse(const char *what, const char *text)
 {
 	fprintf(stderr, "pagerace: %s: '%s' (see --help)\n", what, text);
 	exit(2);
@@ -215,7 +215,7 @@ static void for_crowd(struct racer *r, void (*act)(struct racer *r, const char *
 
 static void check_stored(struct racer *r, enum kind kind, bool direct)
 {
-	static _Alignas(PAGE) uint8_t bytes[READ_MAX];
+	static alignas(PAGE) uint8_t bytes[READ_MAX];
 	static struct view v;
 	int fd = open_named(r, kind_names[kind], O_RDONLY | (direct ? O_DIRECT : 0));
 	uint64_t before = r->race->violations;

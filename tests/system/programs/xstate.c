@@ -8,7 +8,7 @@
 
 long ptrace(int request, pid_t pid, void *address, void *data);
 
-static __typeof__(ptrace) *real_ptrace;
+static typeof(ptrace) *real_ptrace;
 
 __attribute__((constructor)) static void start(void)
 {

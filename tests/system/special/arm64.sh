@@ -18,9 +18,9 @@ cannot() {
 	exit 1
 }
 [ "$(id -u)" -eq 0 ] || cannot "this test needs root: run as root, or with sudo"
-for tool in $ARCH-gcc qemu-aarch64 mmdebstrap; do
+for tool in clang-22 $ARCH-gcc qemu-aarch64 mmdebstrap; do
 	command -v "$tool" >/dev/null ||
-		cannot "$tool is missing: apt-get install gcc-$ARCH libc6-dev-arm64-cross qemu-user mmdebstrap"
+		cannot "$tool is missing: apt-get install clang-22 gcc-$ARCH libc6-dev-arm64-cross qemu-user mmdebstrap"
 done
 
 if [ ! -d "$ROOT" ]; then
@@ -34,8 +34,8 @@ if [ ! -d "$ROOT" ]; then
 fi
 
 export PKG_CONFIG_SYSROOT_DIR=$ROOT PKG_CONFIG_LIBDIR=$ROOT/usr/lib/$ARCH/pkgconfig QEMU_LD_PREFIX=$ROOT
-make -s -j"${JOBS:-2}" BUILD="$OUT/build" OPT=-O2 TEST_LINKER= CC="$ARCH-gcc --sysroot=$ROOT" all "${TESTS[@]}" \
-	>/dev/null || cannot "the build failed"
+make -s -j"${JOBS:-2}" BUILD="$OUT/build" OPT=-O2 TEST_LINKER= CC="clang-22 --target=$ARCH --sysroot=$ROOT" \
+	all "${TESTS[@]}" >/dev/null || cannot "the build failed"
 
 passed=0
 failed=0

@@ -14,6 +14,22 @@ static void must_alloc_is_zeroed(void)
 	mem_free(p);
 }
 
+/* The standard does not promise this, so the Makefile asks GCC for it. */
+static void an_initialiser_clears_a_whole_union(void)
+{
+	static const uint8_t zeros[64];
+
+	for (int round = 0; round < 2; round++) {
+		union {
+			uint8_t first, all[64];
+		} u = {0};
+
+		CHECK_MEM_EQ(u.all, zeros, sizeof(u));
+		for (volatile uint8_t *p = u.all; p < u.all + sizeof(u); p++)
+			*p = 0xff; /* for the next round */
+	}
+}
+
 static void empty_requests_give_a_pointer(void)
 {
 	void *a = mem_must_alloc(0), *d = mem_must_dup(NULL, 0), *t = mem_try_alloc(0);
@@ -190,6 +206,7 @@ static void absurd_sizes(void)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(must_alloc_is_zeroed),
+	CHECK_TEST(an_initialiser_clears_a_whole_union),
 	CHECK_TEST(empty_requests_give_a_pointer),
 	CHECK_TEST(copies),
 	CHECK_TEST(the_nth_try_fails_and_only_it),

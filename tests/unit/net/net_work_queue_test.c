@@ -16,7 +16,7 @@ static struct loop *loop;
 static struct work_queue *queue;
 static unsigned returned, expected;
 static _Atomic unsigned wakes;
-static _Thread_local struct job *ends_at_wait;
+static thread_local struct job *ends_at_wait;
 
 void __real_loop_async_send(struct loop_async *a);
 void __wrap_loop_async_send(struct loop_async *a);

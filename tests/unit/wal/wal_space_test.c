@@ -591,7 +591,7 @@ static void marks_alone_do_not_fill_a_short_log(void)
 	wal_fixture_append(&f, WAL_PROMISE, 1, 1, 0, 0);
 	entry(0, 1000);
 	wal_fault_capacity(fault, 0);
-	for (unsigned i = 0; wal_can_take(f.wal, 1000); i++)
+	while (wal_can_take(f.wal, 1000))
 		entry(0, 1000);
 	for (unsigned i = 0; i < 300; i++) {
 		(void)wal_can_take(f.wal, 1000);

@@ -3,7 +3,6 @@
 #ifndef PAXFS_TOOLS_COMMANDS_SERVICE_H
 #define PAXFS_TOOLS_COMMANDS_SERVICE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "tools/cli/settings_file.h"

@@ -93,7 +93,7 @@ static int mput_too_big(struct cli_session *s, const struct kv_args *a, const st
 {
 	size_t bytes = 0;
 
-	_Static_assert(TXN_MUTS_MAX == 512 && WRITE_SIZE_MAX == 1u << 20, "the texts name both");
+	static_assert(TXN_MUTS_MAX == 512 && WRITE_SIZE_MAX == 1u << 20, "the texts name both");
 	for (int i = 0; i < a->word_count; i++)
 		bytes += items[i].value.len;
 	if (bytes > WRITE_SIZE_MAX)

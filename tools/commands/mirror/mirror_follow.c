@@ -19,7 +19,7 @@
 #define RETRY_NS_MIN	 NS_PER_S
 #define RETRY_NS_MAX	 (60 * NS_PER_S)
 
-_Static_assert(STEPS_MAX < KV_SNAPS_MAX, "the catalog has space for the next step");
+static_assert(STEPS_MAX < KV_SNAPS_MAX, "the catalog has space for the next step");
 
 struct follower {
 	struct cli_session *session;

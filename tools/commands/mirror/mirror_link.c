@@ -18,7 +18,7 @@
 #define NEW_TOKEN                                                                                  \
 	"run `paxfs access grant mirror NAME` at the source, and `paxfs mirror follow < TOKEN` here"
 
-_Static_assert(2 * (MIRROR_NOTE_SIZE + 3) + 10 <= KV_SITE_NOTES_MAX, "the notes fit their record");
+static_assert(2 * (MIRROR_NOTE_SIZE + 3) + 10 <= KV_SITE_NOTES_MAX, "the notes fit their record");
 
 /* ---- notes ---- */
 

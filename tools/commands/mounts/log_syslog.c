@@ -2,7 +2,6 @@
  * Here a stalled daemon costs one short wait, and then misses lines until it reads again. */
 #include "tools/commands/mounts/log_syslog.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>

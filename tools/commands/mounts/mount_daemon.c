@@ -119,7 +119,7 @@ int mount_daemon_run(struct mount_args *a, const char *endpoints, struct msg *m)
 }
 
 /* Writes one line to @report: its notice, or an error's number and text. */
-static _Noreturn void background_child(struct mount_args *a, const char *endpoints, int report)
+[[noreturn]] static void background_child(struct mount_args *a, const char *endpoints, int report)
 {
 	struct msg m = {""};
 	int err;

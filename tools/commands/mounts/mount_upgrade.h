@@ -2,7 +2,6 @@
 #ifndef PAXFS_TOOLS_COMMANDS_MOUNTS_MOUNT_UPGRADE_H
 #define PAXFS_TOOLS_COMMANDS_MOUNTS_MOUNT_UPGRADE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct mount_row;

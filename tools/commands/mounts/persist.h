@@ -2,8 +2,6 @@
 #ifndef PAXFS_TOOLS_COMMANDS_PERSIST_H
 #define PAXFS_TOOLS_COMMANDS_PERSIST_H
 
-#include <stdbool.h>
-
 struct cli_client_options;
 struct msg;
 

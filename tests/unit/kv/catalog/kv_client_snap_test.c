@@ -341,7 +341,7 @@ static void granted_ids(void)
 	CHECK_U64_EQ(root, (uint64_t)(VOLUME_FIRST + 2) << VOLUME_SHIFT | 3);
 }
 
-__typeof__(kv_volumes_read) __real_kv_volumes_read;
+typeof(kv_volumes_read) __real_kv_volumes_read;
 
 /* Without a client: a source that has the same volumes, but knows of no writer. */
 WRAP(int, kv_volumes_read, struct kv_client *c, struct kv_volumes *out)

@@ -19,7 +19,7 @@
 static struct engine_fixture fx;
 static struct engine_group *g;
 static struct rocks *r;
-static _Thread_local unsigned questions, walks, opens;
+static thread_local unsigned questions, walks, opens;
 
 union real {
 	void *found;

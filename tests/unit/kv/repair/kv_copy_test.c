@@ -21,7 +21,7 @@ static const struct copy_event events[] = {
 	{.kind = COPY_FETCHED},
 	{COPY_ENGINE_BROKEN, .was_copied = true},
 };
-_Static_assert(sizeof(events) / sizeof(events[0]) == COPY_EVENTS, "one of each kind");
+static_assert(sizeof(events) / sizeof(events[0]) == COPY_EVENTS, "one of each kind");
 
 static struct copy make(enum copy_condition condition, enum standing standing, enum copy_stage stage)
 {

@@ -64,6 +64,7 @@ char *block_dir_of_link(int dir_fd, const char *name)
 
 static char *parent_of(const char *path)
 {
+	/* NOLINTNEXTLINE(*NonNullParamChecker): it assumes that msg_set() can return 0 */
 	return mem_must_printf("%.*s", (int)(strlen(path) - strlen(PREFIX) - BIRTH_DIGITS), path);
 }
 
@@ -96,10 +97,11 @@ static bool has_entry(const struct datadir *data, const char *name)
 static int choose_path(const struct datadir *data, const char *parent, struct block_dir *b,
 		       struct msg *m)
 {
+	bool has_started = has_entry(data, DATADIR_STARTS);
 	char real[PATH_MAX], own[PATH_MAX];
 
 	if (!realpath(parent, real))
-		return has_entry(data, DATADIR_STARTS) ? missing(parent, m) : cannot("use", parent, m);
+		return has_started ? missing(parent, m) : cannot("use", parent, m);
 	if (realpath(data->path, own) && strncmp(real, own, strlen(own)) == 0 &&
 	    strchr("/", real[strlen(own)]))
 		return msg_set(m, ERR_INVAL, "--blocks %s must lie outside the data directory",

@@ -171,8 +171,10 @@ static char *first_name(int dir_fd, bool (*ignore)(const char *name))
 	int error;
 
 	if (!dir) {
+		error = errno;
 		if (fd >= 0)
 			close(fd);
+		errno = error;
 		return NULL;
 	}
 	errno = 0;

@@ -209,8 +209,7 @@ static bool wait_gone(int pidfd, uint64_t timeout_ns)
 
 	do {
 		n = poll(&p, 1, (int)((end - now) / NS_PER_MS));
-		now = mono_clock_ns();
-	} while (n < 0 && errno == EINTR && now < end);
+	} while (n < 0 && errno == EINTR && (now = mono_clock_ns()) < end);
 	return n > 0;
 }
 

@@ -71,6 +71,7 @@ test_bad_directories_are_refused() {
 	refuses 1 'needs a writable ext4 or XFS' --id 1 --blocks "$T/hdd1"
 	refuses 1 'outside the data directory' --id 1 --blocks "$T/data/n1/inside"
 	refuses 1 'cannot use' --id 1 --blocks "$T/no/such"
+	refuses 1 'cannot use.*Not a directory' --id 1 --blocks /dev/null/disk
 	hard_disk "$T/hdd2" 100
 	refuses 1 'listen' --id 1 --blocks "$T/hdd2" --listen "unix:$T/no/such"
 	[ -z "$(find "$T"/hdd? "$T/data" -name 'paxfs-*' -o -name n1)" ]

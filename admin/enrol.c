@@ -81,6 +81,7 @@ static int choose_secret(struct enrol_run *r, struct net_secret **out)
 	uint32_t have = 0;
 	int err = 0;
 
+	/* NOLINTNEXTLINE(*NullPointerArithm): it takes the test of keeper for one of e->nodes */
 	for (const struct enrolled *n = e->nodes; n < e->nodes + e->count; n++) {
 		if (!net_public_is_set(&n->cluster))
 			continue;

@@ -1,6 +1,7 @@
 #include "tests/lib/kv_client_fixture.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/bytes.h"
 #include "base/err.h"

@@ -59,8 +59,10 @@ else
 		cppcheck -q --std=c11 --error-exitcode=1 --inline-suppr --enable=warning,portability \
 		--library=posix,gnu,tests/lint/cppcheck.cfg --suppressions-list=tests/lint/cppcheck.suppress \
 		--template='{file}:{line}: {message} [{id}]' -DPAXFS_BASE_CHECK_H "${flags[@]}" {} <<<"$all"
+	# The analyser does not know the va_start() of C23.
 	run uninitialized.UndefReturn "$(cat .clang-tidy tests/.clang-tidy)" \
 		clang-tidy-22 --quiet {} -- -std=c23 "${flags[@]}" "${foreign[@]}" \
+		'-D__builtin_c23_va_start(ap,...)=__builtin_va_start(ap,0)' \
 		-Xclang -analyzer-config -Xclang "max-nodes=${TIDY_STEPS:-15000}" <<<"$files"
 fi
 echo "$passed passed, $failed failed"

@@ -236,13 +236,14 @@ static void put_checksum(uint8_t *header)
 static bool unescape(struct slice in, struct buf *out)
 {
 	static const uint8_t zeros[BACKUP_TAR_BLOCK];
-	const char *at = (const char *)in.p + BACKUP_TAR_BLOCK, *end;
+	const char *at, *end;
 	size_t size = in.len > BACKUP_TAR_BLOCK ? strtoul((const char *)in.p + AT_SIZE, NULL, 8) : 0;
 	size_t behind = BACKUP_TAR_BLOCK + in_blocks(size);
 
 	if (size == 0 || in.p[AT_TYPE] != 'x' || behind >= in.len)
 		return false;
 	buf_add(out, in.p, BACKUP_TAR_BLOCK);
+	at = (const char *)in.p + BACKUP_TAR_BLOCK;
 	for (end = at + size; at < end;) {
 		char *space;
 		size_t len = strtoul(at, &space, 10);

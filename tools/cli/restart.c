@@ -24,7 +24,7 @@ void restart_process(const char *option, const char *value)
 		count++;
 		size = 0;
 	}
-	free(argv[count]);
+	free(argv[count]); /* NOLINT(*Malloc): the loop at the end frees the others */
 	if (count > 2 && strcmp(argv[count - 2], option) == 0) { /* of an earlier restart */
 		free(argv[--count]);
 		free(argv[--count]);

@@ -20,9 +20,11 @@ unsigned hash_count(const void *head);
 
 #define HASH_FIND(hh, head, key, len, out)	((out) = hash_find(head, key, len))
 #define HASH_FIND_STR(head, key, out)		((out) = hash_find(head, key, 0))
+#define HASH_FIND_PTR(head, key, out)		((out) = hash_find(head, key, 0))
 #define HASH_ADD(hh, head, field, len, element) hash_change(&(head), element)
 #define HASH_ADD_KEYPTR(hh, head, key, len, element) hash_change(&(head), element)
 #define HASH_ADD_STR(head, field, element)	hash_change(&(head), element)
+#define HASH_ADD_PTR(head, field, element)	hash_change(&(head), element)
 #define HASH_DELETE(hh, head, element)		hash_change(&(head), element)
 #define HASH_DEL(head, element)			hash_change(&(head), element)
 #define HASH_CLEAR(hh, head)			((head) = NULL)

@@ -443,6 +443,7 @@ int connect(int fd, __CONST_SOCKADDR_ARG any, socklen_t len)
 	pthread_once(&once, start);
 	if (address && to->sa_family == AF_INET && inet_aton(address, &here.sin_addr) &&
 	    getsockname(fd, (struct sockaddr *)&now, &now_len) == 0 && now.sin_port == 0)
+		/* NOLINTNEXTLINE(*unused-return-value): if it fails, the kernel chooses the address */
 		(void)bind(fd, (struct sockaddr *)&here, sizeof(here));
 	return real_connect(fd, to, len);
 }

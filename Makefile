@@ -13,7 +13,8 @@ NODES ?=
 GROUPS ?=
 MOUNT_OPTIONS ?=
 # paxfs is written in C23, and needs GCC 16 or clang 22. kind_of gives gcc or clang, or nothing for an older compiler.
-kind_of = $(shell printf '#if __clang_major__ >= 22\nclang\n#elif __GNUC__ >= 16\ngcc\n#endif\n' | $(1) -E -P - 2>/dev/null)
+kind_of = $(strip $(shell printf '#if __clang_major__ >= 22\nclang\n#elif __GNUC__ >= 16\ngcc\n#endif\n' | \
+	$(1) -E -P - 2>/dev/null))
 ifeq ($(origin CC),default)
 CC := $(if $(call kind_of,gcc),gcc,clang-22)
 endif

@@ -308,8 +308,10 @@ static void draw_cluster(uint32_t seed)
 	load = 1 + sw_below(800);
 	mib = 1 + sw_below(2000);
 	for (uint32_t i = 20 + sw_below(60); i > 0 && place < KV_PLACES; i--) {
-		sw_spread(place, place + 1, 1, sw_below(4) ? sw_below(load) : sw_below(5),
-			  (uint64_t)sw_below(mib) << 20);
+		/* Not as an argument: compilers evaluate those in different orders. */
+		uint64_t bytes = (uint64_t)sw_below(mib) << 20;
+
+		sw_spread(place, place + 1, 1, sw_below(4) ? sw_below(load) : sw_below(5), bytes);
 		place += 1 + sw_below(gap);
 	}
 	for (uint32_t i = sw_below(3); i > 0; i--)

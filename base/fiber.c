@@ -114,7 +114,9 @@ void fiber_abandon(void)
 
 /* ---- switching ---- */
 
-static void before_switch(struct context *from, const struct context *to, bool from_ends)
+/* Inline, because TSan would pop this call from the stack of @to. */
+[[gnu::always_inline]]
+static inline void before_switch(struct context *from, const struct context *to, bool from_ends)
 {
 #if defined(__SANITIZE_ADDRESS__)
 	__sanitizer_start_switch_fiber(from_ends ? NULL : &from->fake_stack, to->stack,

@@ -51,7 +51,7 @@ else
 CFLAGS += $(error paxfs needs GCC 16 or clang 22, but CC=$(CC) is older or missing. \
 	Run sudo ./deps.sh build, and leave CC unset)
 endif
-LDFLAGS += $(SAN) -pie -Wl,--as-needed,-z,relro,-z,now,-z,noexecstack
+LDFLAGS += $(SAN) -pie -Wl,--as-needed,--build-id,-z,relro,-z,now,-z,noexecstack
 
 FUSE_CFLAGS := $(shell pkg-config --cflags fuse3 2>/dev/null | sed 's/-I/-isystem /g')
 # msgpack-c took that name, for its library too, in version 6.

@@ -23,7 +23,7 @@ SIM_WRAP := wal__damaged kv_roster_add_group engine_space space_plan space_settl
 	wal_open cell_items_settle fs_raise_both cell_store_open cell_origin_of cell_put cell__note_set \
 	cell_read engine_mend_take engine_chunk_blocks tsm_command_imports engine__staged_put engine__swap \
 	kv__roster_offer txn__store_put_tail engine_put_joined nanosleep kv_account_encode kv_account_decode \
-	txn__stored_export kv__call_group fs__tracker_after kv_feed_open tsm_read_stored
+	txn__stored_export kv__call_group fs__tracker_after kv_feed_open tsm_read_stored kv__keys_enrol
 SIM_COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
 
 $(BUILD)/tests/sim/sim_main.o: CPPFLAGS += -DSIM_COMMIT='"$(SIM_COMMIT)"'

@@ -9,6 +9,7 @@
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_space.h"
 #include "tests/sim/sim_watch.h"
+#include "tests/sim/workloads/sim_door.h"
 #include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/workloads/sim_load.h"
 #include "tests/sim/world/sim_disk.h"
@@ -472,7 +473,8 @@ static void (*const acts[ACT_COUNT])(void) = {
 	[ACT_ROT] = act_rot,
 };
 
-/* The others have been there to see what it acknowledged, and have told it so. */
+/* The others have been there to see what it acknowledged, and have told it so. They refuse a node that
+ * lacks the cluster's key, so it hears nothing, and takes part in nothing, until it has that key. */
 static void check_memories(void)
 {
 	for (uint32_t i = 1; i <= node_count(); i++) {
@@ -480,7 +482,7 @@ static void check_memories(void)
 
 		if (n->damaged && sim_watch_forgot(n) && sim_node_belongs(n) && sim_node_well(n) &&
 		    sim_now() - n->up_since_ns >= TOLD_NS && others_well(n, TOLD_NS) &&
-		    sim_now() >= nem.calm_until_ns)
+		    sim_now() - sim_door_barred_ns(n) >= TOLD_NS && sim_now() >= nem.calm_until_ns)
 			sim_violation("node %u has forgotten what it acknowledged, and takes part", i);
 	}
 }

@@ -260,15 +260,38 @@ const struct kv_token *sim_door_token(const struct sim_node *n)
 	return &tokens[n->id];
 }
 
+static bool is_barred(const struct sim_node *n)
+{
+	return is_closed() && n->proc && n->kv && n->kv->has_layout &&
+	       !n->kv->gate.keys.cluster_secret;
+}
+
 bool sim_door_bars_a_node(void)
 {
-	for (uint32_t i = 1; is_closed() && i <= sim_cluster.machines; i++) {
-		const struct sim_node *n = &sim_cluster.nodes[i];
-
-		if (n->proc && n->kv && n->kv->has_layout && !n->kv->gate.keys.cluster_secret)
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
+		if (is_barred(&sim_cluster.nodes[i]))
 			return true;
-	}
 	return false;
+}
+
+static uint64_t admitted_ns[SIM_NODES_MAX + 1]; /* when a barred node last got the cluster's key */
+
+SIM_WRAP(int, kv__keys_enrol,
+	 (struct kv_node * node, const uint8_t secret[NET_KEY_SIZE], const struct net_secret *former,
+	  const struct net_public *creator, struct msg *m))
+{
+	const struct sim_node *n = sim_self()->user;
+	bool was_barred = is_barred(n);
+	int err = __real_kv__keys_enrol(node, secret, former, creator, m);
+
+	if (was_barred)
+		admitted_ns[n->id] = sim_now();
+	return err;
+}
+
+uint64_t sim_door_barred_ns(const struct sim_node *n)
+{
+	return is_barred(n) ? sim_now() : admitted_ns[n->id];
 }
 
 static void invite(struct sim_client_env *e, const struct sim_node *n)

@@ -22,6 +22,7 @@ void sim_door_equip(struct sim_client_env *e);	   /* its new transport uses the 
 const struct kv_token *sim_door_token(const struct sim_node *n); /* --token-file, or NULL */
 uint64_t sim_door_next_id(uint64_t after); /* that a client may have had; UINT64_MAX: none */
 bool sim_door_bars_a_node(void); /* it has missed the close, and awaits a token */
+uint64_t sim_door_barred_ns(const struct sim_node *n); /* the last moment of that wait, or 0 */
 const char *sim_door_address(uint32_t machine);
 
 /* For a new store: lets the clients into a closed one, and starts the admin unless it stays open. */

@@ -624,6 +624,35 @@ static void a_trickle_of_entries_keeps_no_dropped_cell(void)
 	run_here(trickle_story);
 }
 
+/* An entry has just been applied. The engine has @unflushed bytes more, and the disk has @space. */
+static bool flushes_for_df(struct kvf *k, uint64_t unflushed, uint64_t space)
+{
+	CHECK_TRUE(kvf_wait(k, flush_has_ended, NULL));
+	kv__flush_note_entry(here);
+	here->flush.appended_bytes = 0;
+	here->cfg.flush_bytes = UINT64_MAX;
+	here->space.own.account = (struct kv_account){.known = true, .writable = space};
+	atomic_fetch_add(&here->engine->unflushed_bytes, unflushed); /* only a flush takes them off */
+	here->flush.timer.fire(&here->flush.timer);
+	return here->flush.running;
+}
+
+static void df_story(struct kvf *k)
+{
+	uint64_t segment;
+
+	idle_story(k);
+	segment = here->space.segment;
+	CHECK_FALSE(flushes_for_df(k, segment / 4, 3 * segment));
+	CHECK_FALSE(flushes_for_df(k, segment, 100 * segment));
+	CHECK_TRUE(flushes_for_df(k, 0, 3 * segment));
+}
+
+static void deleted_data_in_memory_does_not_mislead_df(void)
+{
+	run_here(df_story);
+}
+
 /* As if another node had asked. It ignores the answer. */
 static void ask_here(uint64_t transfer, uint64_t chunk)
 {
@@ -751,6 +780,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, a_high_estimate_fits_an_equal_disk),
 	CHECK_TEST_WITH(setup, teardown, a_rest_hides_no_old_copy),
 	CHECK_TEST_WITH(setup, teardown, a_trickle_of_entries_keeps_no_dropped_cell),
+	CHECK_TEST_WITH(setup, teardown, deleted_data_in_memory_does_not_mislead_df),
 	CHECK_TEST_WITH(setup, teardown, an_abandoned_transfer_frees_garbage),
 	CHECK_TEST_WITH(setup, teardown, writers_wait_for_a_follower_without_space),
 };

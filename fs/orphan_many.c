@@ -120,7 +120,7 @@ static int reap_run(struct fs *fs, const struct doomed *v, uint32_t count, uint6
 		if (err || !s.alone[i])
 			continue;
 		one = fs__reap_now(fs, v[i].ino, FS_REAP_INODE);
-		if (hold__may_work_later(one))
+		if (one != ERR_CORRUPT)
 			err = one;
 	}
 	return err;

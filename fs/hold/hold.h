@@ -190,8 +190,8 @@ void hold__notice(struct fs *fs, uint64_t object); /* it gets a G record; does n
 void hold__need_space(struct fs *fs, uint32_t volume);
 
 /* ---- orphan_many.c ---- */
-/* Deletes orphans that nobody holds. What fails for good is left to fsck; an error: some may work
- * later. */
+/* Deletes orphans that nobody holds, and leaves damaged ones to fsck. After an error some remain, so
+ * their batch must stay. */
 int hold__reap(struct fs *fs, const struct hold_list *inos);
 bool hold__reap_claimed(struct fs *fs, fs_ino ino); /* one, in a claimed place; false: it may remain */
 

@@ -254,6 +254,32 @@ FSC_CASE(a_second_try_does_not_trust_a_queued_deletion)
 	CHECK_U64_EQ(fsx_count(c->x, FS_KIND_INODE), inodes - 1);
 }
 
+/* An orphan with an xattr goes in a transaction of its own. */
+FSC_CASE(a_mount_that_may_not_reap_keeps_its_batch)
+{
+	uint64_t records;
+	fs_ino ino;
+
+	set_up(m, false);
+	ino = fsc_ino(m, dir, "n0");
+	CHECK_OK(fs_setxattr(m->fs, ino, slice_str("user.a"), slice_str("b"), 0));
+	records = fsx_count(m->x, FS_KIND_QUEUE);
+	claim(busy);
+	fsx_claiming.batch_error = ERR_OUTCOME;
+	fsc_file(c, busy, "dropped", "");
+	CHECK_ERR(fs_drain(c->fs), ERR_IO);
+	CHECK_OK(fsc_unlink(m, dir, "n0"));
+	fsx_umount(m); /* hands the orphan to `c` */
+	pass(3 * HOLD_RETRY_NS);
+	CHECK_U64_EQ(fsx_count(c->x, FS_KIND_REAP), 1);
+	CHECK_U64_EQ(fsx_count(c->x, FS_KIND_QUEUE), records + 1);
+	m = fsx_mount_claiming(c->x);
+	fsx_claiming.batch_error = 0;
+	fsx_umount(c);
+	pass(6 * HOLD_LOOK_NS);
+	CHECK_U64_EQ(fsx_count(m->x, FS_KIND_REAP), 0);
+}
+
 FSC_CASE(long_reads_pass_the_overlay_by_and_see_its_changes)
 {
 	static const uint8_t mib[WRITE_SIZE_MAX];
@@ -293,6 +319,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_dropped_deletion_from_the_list_is_repeated),
 	CHECK_TEST(a_dropped_deletion_after_a_forget_is_repeated),
 	CHECK_TEST(a_second_try_does_not_trust_a_queued_deletion),
+	CHECK_TEST(a_mount_that_may_not_reap_keeps_its_batch),
 	CHECK_TEST(long_reads_pass_the_overlay_by_and_see_its_changes),
 };
 CHECK_MAIN(tests)

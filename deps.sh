@@ -18,7 +18,7 @@ packages=(
 packages_dist=(g++ liblzma-dev libutf8proc-dev)
 packages_csi=(libnghttp2-dev libprotobuf-c-dev protobuf-c-compiler libcurl4-openssl-dev dpkg-dev mmdebstrap)
 packages_test=(
-	clang-22 libclang-rt-22-dev clang-tidy-22 cppcheck lintian tmux
+	clang-22 libclang-rt-22-dev clang-tidy-22 clang-format-22 cppcheck lintian tmux
 	libcunit1-dev liblmdb-dev shellcheck spin sqlite3 jq acl attr libcap2-bin rsync iproute2 procps faketime strace
 	chromium chromium-driver libarchive-tools zstd systemd-container
 	inotify-tools curl prometheus e2fsprogs xfsprogs btrfs-progs time mkdocs

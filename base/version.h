@@ -3,6 +3,6 @@
 #ifndef PAXFS_BASE_VERSION_H
 #define PAXFS_BASE_VERSION_H
 
-#define PAXFS_VERSION "0.7.0"
+#define PAXFS_VERSION "0.8.0"
 
 #endif

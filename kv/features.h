@@ -7,7 +7,7 @@
 
 #include "base/msg.h"
 
-#define KV_LEVEL	  8u /* the highest that this program speaks */
+#define KV_LEVEL	  9u /* the highest that this program speaks */
 #define KV_LEVEL_FINISHED 7u /* the highest that keeps older clients working: `upgrade --finish` */
 
 /* Whose level decides. An upgrade raises them in this order. */
@@ -55,7 +55,8 @@ enum kv_level_source {
 	X(TENANTS, 7, MARK, "confined mounts", true)                                               \
 	X(TIGHT_COPIES, 8, PROGRAM, "a copy that takes from the margin", false)                    \
 	X(NEAR_STRIPES, 8, MARK, "version 3 of the file system", false)                            \
-	X(WRITERS, 8, MARK, "a confined mount that writes", false)
+	X(WRITERS, 8, MARK, "a confined mount that writes", false)                                 \
+	X(READER_HOLDS, 9, MARK, "locks and open files of read-only keys", true)
 
 #define X(name, level, source, text, advertised) KV_FEATURE_##name,
 enum kv_feature { KV_FEATURES(X) KV_FEATURE_COUNT };

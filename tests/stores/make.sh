@@ -1,6 +1,7 @@
 #!/bin/bash
 # Packs a small store of a released version: make.sh PAXFS NAME writes NAME.tar.xz and NAME.list beside this file.
 # From 0.6.0 on, it also writes NAME-standby.tar.xz and NAME-backups.tar.xz, which have the same files.
+# With FOUNDER=PROGRAM, that older release creates the store, and PAXFS upgrades it.
 # Each format that a release has written keeps one (README.md). As root, in a network namespace of its own.
 set -euo pipefail
 if [ "${STORES_ALONE:-}" != 1 ]; then
@@ -84,9 +85,14 @@ ip link set lo up
 t=$(mktemp -d)
 export PAXFS_KEY_DIR=$t/keys
 trap 'umount -l "$t/mnt" 2>/dev/null; rm -rf "$t"' EXIT
+if [ -n "${FOUNDER:-}" ]; then
+	"$FOUNDER" local up --data "$t/data" --nodes 1 --groups 2
+	"$FOUNDER" local down --data "$t/data"
+fi
 "$paxfs" local up --data "$t/data" --mount "$t/mnt" --nodes 1 --groups 2
 PAXFS_ENDPOINTS=$(cat "$t/data/endpoints")
 export PAXFS_ENDPOINTS
+[ -z "${FOUNDER:-}" ] || "$paxfs" upgrade --finish
 fill_tree "$t/mnt"
 setfacl -m u:7:rwx "$t/mnt/many/file5" 2>/dev/null || echo "this version has no access lists"
 "$paxfs" mput accounts/a=90 accounts/b=110

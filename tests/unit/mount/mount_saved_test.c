@@ -27,6 +27,7 @@ EMBED(state1, "mount1.state");
 EMBED(state2, "mount2.state");
 EMBED(state050, "mount-0.5.0.state");
 EMBED(state060, "mount-0.6.0.state");
+EMBED(state070, "mount-0.7.0.state");
 
 static const struct mount_options options = {.data_cache_mib = 4, .txn_max = 1};
 static const struct mount_config cfg = {.options = &options};
@@ -68,6 +69,11 @@ static void setup_0_5_0(void)
 static void setup_0_6_0(void)
 {
 	open_state(state060, state060_end);
+}
+
+static void setup_0_7_0(void)
+{
+	open_state(state070, state070_end);
 }
 
 static void teardown(void)
@@ -138,7 +144,7 @@ static void check_contents(void *ctx)
 	p = mount__pages_of(&mt, mount__slot_request(&mt, waiter->slot)->nodeid);
 	CHECK(p->opens == 2 && p->mappers == 1 && p->fills.count > 0);
 	/* 0.6.0 has dropped the answer, because its thread has opened another file since. */
-	CHECK(TAILQ_EMPTY(&p->answers) == (opened == state060 || opened == state2));
+	CHECK(TAILQ_EMPTY(&p->answers) == (opened != state1 && opened != state050));
 	CHECK(p->inode->filled && p->inode->lookups > 0 && p->inode->size_max == 8);
 	CHECK(strcmp(busy_find(&mt.calls->busy, p->ino)->name, "late") == 0);
 	copy = block_cache_get(&mt.copies, p->ino, 0, 0, &len);
@@ -164,6 +170,11 @@ static void the_state_of_0_5_0_loads(void)
 }
 
 static void the_state_of_0_6_0_loads(void)
+{
+	CHECK_OK(run(check_contents));
+}
+
+static void the_state_of_0_7_0_loads(void)
 {
 	CHECK_OK(run(check_contents));
 }
@@ -391,6 +402,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup_2, teardown, version_2_loads),
 	CHECK_TEST_WITH(setup_0_5_0, teardown, the_state_of_0_5_0_loads),
 	CHECK_TEST_WITH(setup_0_6_0, teardown, the_state_of_0_6_0_loads),
+	CHECK_TEST_WITH(setup_0_7_0, teardown, the_state_of_0_7_0_loads),
 	CHECK_TEST_WITH(setup_0_5_0, teardown, a_successor_saves_all_that_it_has_loaded),
 	CHECK_TEST_WITH(setup_0_5_0, teardown, large_folios_keep_their_hashes),
 	CHECK_TEST_WITH(setup_0_5_0, teardown, each_field_reaches_the_successor),

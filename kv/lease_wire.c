@@ -37,6 +37,13 @@ static bool ends_object(struct slice from, struct slice to)
 	return to.len == n && memcmp(from.p, to.p, n - 1) == 0 && to.p[n - 1] == from.p[n - 1] + 1;
 }
 
+/* Does the range begin before the first key of an object, and end inside that object? */
+static bool opens_object(struct slice from, struct slice to)
+{
+	return from.len == KV_OBJECT_SIZE && to.len > KV_OBJECT_SIZE &&
+	       memcmp(from.p, to.p, KV_OBJECT_SIZE) == 0;
+}
+
 /* The kind of the last keys before @to. */
 static int kind_before(struct slice to)
 {
@@ -62,7 +69,7 @@ struct kv_fact kv_fact_of_write(struct slice key, struct slice to)
 	if (to.len == 0) {
 		if (kv_lease_key(key, &f.object))
 			f.kind = KV_FACT_FORGET;
-	} else if (ends_object(key, to)) {
+	} else if (ends_object(key, to) || opens_object(key, to)) {
 		if (object_of(key, &f.object))
 			f.kind = KV_FACT_FORGET_OBJECT;
 	} else if (!begin_alike(key, to)) {

@@ -39,6 +39,20 @@ test_a_listing_brings_inodes_along() {
 	[ "$(mount_figure "$MNT2" leased)" -ge 1000 ]
 	[ "$(of_nodes grants)" -ge 1000 ]
 }
+has_no_orphans() { "$PAXFS" fsck -o json --endpoints "$(store_endpoints)" | jq -e '.orphans == 0'; }
+test_a_removal_ends_no_other_lease() {
+	local leased
+	echo data >"$MNT/many/small"
+	head -c 1M /dev/zero >"$MNT/many/large"
+	ls -l "$MNT2/many" >/dev/null
+	leased=$(mount_figure "$MNT2" leased)
+	[ "$leased" -ge 1000 ]
+	rm "$MNT"/many/{small,large}
+	until_true 30 has_no_orphans
+	[ ! -e "$MNT2/many/small" ]
+	at_most $((leased - $(mount_figure "$MNT2" leased))) 10
+	at_most "$(reads_for "$MNT2" ls -l "$MNT2/many")" 10
+}
 test_each_kind_of_change_shows_at_once() {
 	local change
 	mkdir "$MNT/c"

@@ -29,6 +29,7 @@ static void a_write_names_all_that_it_may_change(void)
 		{"5B", "5Da", KV_FACT_FORGET_OBJECT}, {"5E", "5I", KV_FACT_NONE},
 		{"5E", "5J", KV_FACT_FORGET_OBJECT},  {"5Xa", "5Xb", KV_FACT_FORGET_OBJECT},
 		{"5", "7", KV_FACT_FORGET_ALL},	      {"5Z", "6E", KV_FACT_FORGET_ALL},
+		{"5", "5Z", KV_FACT_FORGET_OBJECT},   {"5", "6Z", KV_FACT_FORGET_ALL},
 	};
 	struct kv_fact f;
 

@@ -3,7 +3,9 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
+#include <sched.h>
 #include <spawn.h>
+#include <stddef.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
@@ -153,4 +155,19 @@ int child_run(const char *const *argv, int out, int err)
 	posix_spawn_file_actions_destroy(&actions);
 	errno = error;
 	return error ? ERR_NOT_FOUND : reap(pid, 0);
+}
+
+/* The child must run no signal handler, because it would run on the caller's memory. */
+int child_call_unshared(int (*fn)(void *ctx), void *ctx)
+{
+	alignas(max_align_t) char stack[32 * 1024];
+	sigset_t all, before;
+	pid_t pid;
+
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, &before);
+	pid = clone(fn, stack + sizeof(stack),
+		    CLONE_VM | CLONE_VFORK | CLONE_FILES | CLONE_NEWUSER | CLONE_NEWNS, ctx);
+	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	return pid < 0 ? ERR_UNSUPPORTED : reap(pid, (int)__WCLONE);
 }

@@ -38,5 +38,9 @@ int child_stop(pid_t pid, int signum);
 /* Runs a program of PATH, and returns like child_wait(). ERR_NOT_FOUND with errno: it cannot start.
  * @out and @err are descriptors, CHILD_SAME or CHILD_NULL. */
 int child_run(const char *const *argv, int out, int err);
+/* Calls @fn in a child that has user and mount namespaces of its own, and all capabilities in them. The
+ * child shares memory and descriptors with the caller, whose thread waits. Its stack is small. Returns like
+ * child_wait(), with @fn's result as the status. ERR_UNSUPPORTED with errno: the child cannot start. */
+int child_call_unshared(int (*fn)(void *ctx), void *ctx);
 
 #endif

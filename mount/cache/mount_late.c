@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/child.h"
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/u64.h"
@@ -189,7 +190,8 @@ int mount__late_wait(struct mount *mt, uint64_t node, uint64_t stall_ns)
 
 int mount__late_wait_for(const struct mount_pages *p)
 {
-	return p ? mount__late_wait(p->mount, p->inode->ino, p->mount->cfg->options->timeout_ns) : 0;
+	return p ? mount__late_wait(p->mount, p->inode->ino, p->mount->cfg->options->timeout_ns)
+		 : 0;
 }
 
 void mount__late_lose(struct mount *mt)
@@ -209,21 +211,39 @@ void mount__late_stop(struct mount *mt)
 
 /* ---- the hold on the superblock ---- */
 
-/* On a thread, because the path may lead through a file system that hangs. The descriptor keeps the
- * superblock and its connection alive, but does not make the mount busy. */
-static void take_hold(void *ctx)
+/* The descriptor keeps the superblock and its connection alive, but does not make the mount busy.
+ * Returns 1 if the kernel refuses it. */
+static int pick_root(void *ctx)
 {
 	struct mount *mt = ctx;
 	int root = open(mt->cfg->mountpoint, O_PATH | O_CLOEXEC);
+	bool is_ours = root >= 0 && mount__is_at(mt, root, "");
 
-	if (root < 0)
-		return;
-	if (mount__is_at(mt, root, ""))
+	if (is_ours)
 		mt->late.hold = fspick(root, "", FSPICK_CLOEXEC | FSPICK_EMPTY_PATH);
-	close(root);
+	if (root >= 0)
+		close(root);
+	return is_ours && mt->late.hold < 0;
 }
 
-/* On a thread, too: the end of the superblock waits for notifications, which may wait for the loop. */
+/* On a thread, because the path may lead through a file system that hangs. fspick() needs
+ * CAP_SYS_ADMIN only over the caller's mount namespace, so an ordinary user takes one of their own.
+ */
+static void take_hold(void *ctx)
+{
+	static bool has_warned;
+	struct mount *mt = ctx;
+
+	if (pick_root(mt) == 0 || child_call_unshared(pick_root, mt) == 0 || has_warned)
+		return;
+	has_warned = true;
+	log_warn(LOG_NAME ": this machine allows no user namespace, so `fusermount3 -u` can lose "
+			  "changes of mapped files. Unmount with `paxfs umount`",
+		 mt->cfg->mountpoint);
+}
+
+/* On a thread, too: the end of the superblock waits for notifications, which may wait for the loop.
+ */
 static void end_hold(void *ctx)
 {
 	struct mount *mt = ctx;

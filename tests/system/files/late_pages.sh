@@ -55,6 +55,7 @@ test_start() {
 	install -d -o daemon "$T/user" "$MNT2"
 	install "$PAXFS" "$T/paxfs"
 	install "$PROG/mapstore" "$T/mapstore"
+	install "$PROG/nouserns.so" "$T/nouserns.so"
 	mkdir "$T/sbin"
 	ln -s "$PAXFS" "$T/sbin/umount.fuse.paxfs"
 	"$T/mapstore" once "$T/whole"
@@ -131,6 +132,25 @@ test_a_user_loses_nothing() {
 	store
 	"${AS[@]}" "$T/paxfs" umount "$MNT2"
 	survives_kill
+}
+test_fusermount_loses_nothing() {
+	as_user
+	begin
+	store
+	"${AS[@]}" fusermount3 -u "$MNT2"
+	ends_whole
+}
+test_a_users_program_outlives_the_unmount() {
+	local program
+	as_user
+	begin
+	"${AS[@]}" "$T/mapstore" stop "$H/f" &
+	program=$!
+	until_true 60 is_frozen $program
+	"${AS[@]}" fusermount3 -uz "$MNT2"
+	kill -CONT $program
+	wait $program
+	ends_whole
 }
 
 # ---- later calls ----
@@ -225,11 +245,13 @@ test_a_loss_is_never_silent() {
 	strand
 	exits 1 'has lost [0-9]+ change' "$PAXFS" umount -t 1 --discard "$MNT2"
 	as_user
+	AS=(env LD_PRELOAD="$T/nouserns.so" "${AS[@]}")
 	begin
 	strand
 	"${AS[@]}" fusermount3 -u "$MNT2"
 	kill -CONT "$(node_pid 1)"
 	if wait "$MOUNT"; then die "the mount has reported success"; fi
+	grep 'allows no user namespace' "$T/data/mount2.log"
 	grep 'changes of mapped files may be lost' "$T/data/mount2.log"
 }
 test_a_full_queue_starves_nobody() {

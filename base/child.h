@@ -39,8 +39,8 @@ int child_stop(pid_t pid, int signum);
  * @out and @err are descriptors, CHILD_SAME or CHILD_NULL. */
 int child_run(const char *const *argv, int out, int err);
 /* Calls @fn in a child that has user and mount namespaces of its own, and all capabilities in them. The
- * child shares memory and descriptors with the caller, whose thread waits. Its stack is small. Returns like
- * child_wait(), with @fn's result as the status. ERR_UNSUPPORTED with errno: the child cannot start. */
+ * child has a small stack, and shares memory and descriptors with the caller, whose thread waits.
+ * Returns like child_wait(), with @fn's result as the status. ERR_UNSUPPORTED: it cannot start. */
 int child_call_unshared(int (*fn)(void *ctx), void *ctx);
 
 #endif

@@ -37,13 +37,19 @@ int kv_feature_refuse(enum kv_feature f, int err, struct msg *m)
 		       find(f)->text, find(f)->level);
 }
 
+uint32_t kv_level_to_finish(uint32_t level)
+{
+	return level > KV_LEVEL_FINISHED ? KV_LEVEL : KV_LEVEL_FINISHED;
+}
+
 const char *kv_features_above(uint32_t level, struct msg *m)
 {
 	const char *texts[ADVERTISED_MAX];
 	uint32_t count = 0;
 
 	for (uint32_t f = 0; f < KV_FEATURE_COUNT && count < ADVERTISED_MAX; f++)
-		if (features[f].advertised && features[f].level > level)
+		if (features[f].advertised && features[f].level > level &&
+		    features[f].level <= kv_level_to_finish(level))
 			texts[count++] = features[f].text;
 	CHECK(count > 0);
 	m->text[0] = '\0';

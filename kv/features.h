@@ -8,7 +8,7 @@
 #include "base/msg.h"
 
 #define KV_LEVEL	  9u /* the highest that this program speaks */
-#define KV_LEVEL_FINISHED 7u /* the highest that keeps older clients working: `upgrade --finish` */
+#define KV_LEVEL_FINISHED 7u /* the highest that keeps clients of 0.6 or older working */
 
 /* Whose level decides. An upgrade raises them in this order. */
 enum kv_level_source {
@@ -72,7 +72,9 @@ bool kv_has(uint32_t level, enum kv_feature f);
 enum kv_level_source kv_feature_source(enum kv_feature f);
 /* Says in @m that @f is missing, and how to get it. Returns @err. */
 int kv_feature_refuse(enum kv_feature f, int err, struct msg *m);
-/* What a store below KV_LEVEL_FINISHED gains first by an upgrade: "a, b and c". The text lies in @m. */
+/* Where `upgrade --finish` takes a store of @level. Only `--file-system` leads from 7 to 8. */
+uint32_t kv_level_to_finish(uint32_t level);
+/* What a store below that level gains first by an upgrade: "a, b and c". The text lies in @m. */
 const char *kv_features_above(uint32_t level, struct msg *m);
 
 #endif

@@ -173,7 +173,7 @@ static int ask_leader(struct mirror *mi, struct kv_client *c, struct kv_report *
 	if (!err)
 		err = mirror_blame(m, kv_report_decode(buf_slice(&reply), &r),
 				   c == mi->standby ? "standby" : "source");
-	*out = (struct kv_report){.mark = r.mark, .boot = r.boot};
+	*out = (struct kv_report){.level = r.level, .mark = r.mark, .boot = r.boot};
 	kv_report_release(&r);
 	buf_release(&reply);
 	return err;
@@ -231,20 +231,17 @@ int mirror_take_over_as_is(struct mirror *mi, struct msg *m)
 /* ---- version 3 of the file system ---- */
 
 /* Below level 8, so high a counter stems from use alone. */
-static int has_raised(struct mirror *mi, struct kv_client *c, uint64_t counter, bool *yes, struct msg *m)
+static int ask_if_raised(struct mirror *mi, struct kv_client *c, uint64_t counter, struct kv_report *r,
+			 struct msg *m)
 {
-	struct kv_report r = {0};
-	int err = counter < FS_COUNTER_STEP ? 0 : ask_leader(mi, c, &r, m);
-
-	*yes = kv_has(r.mark, KV_FEATURE_NEAR_STRIPES);
-	return err;
+	return counter < FS_COUNTER_STEP ? 0 : ask_leader(mi, c, r, m);
 }
 
-static int raise_level(struct mirror *mi, struct msg *m)
+static int raise_level(struct mirror *mi, uint32_t level, struct msg *m)
 {
 	struct kv_steer_route route = {mi->config.transport, mi->config.env, mi->config.endpoints,
 				       env_mono_ns(mi->config.env) + RENUMBER_NS};
-	struct kv_steer q = {KV_STEER_FINISH, .number = KV_LEVEL_NEAR_STRIPES};
+	struct kv_steer q = {KV_STEER_FINISH, .number = level};
 	struct buf papers = BUF_INIT;
 	int err;
 
@@ -257,15 +254,21 @@ static int raise_level(struct mirror *mi, struct msg *m)
 }
 
 /* The last try may have ended before all nodes of the standby had the level. If they have it, the
- * controller agrees at once, also while a node is down. */
+ * controller agrees at once, also while a node is down. A standby below level 8, such as a new one,
+ * goes straight to its source's level if its program has that. Later levels are the operator's step. */
 static int take_level(struct mirror *mi, uint64_t counter, struct msg *m)
 {
-	bool has_begun = false, is_needed = false;
-	int err = has_raised(mi, mi->standby, counter, &has_begun, m);
+	struct kv_report standby = {0}, source = {0};
+	uint32_t level = KV_LEVEL_NEAR_STRIPES;
+	int err = ask_if_raised(mi, mi->standby, counter, &standby, m);
 
-	if (!err && !has_begun)
-		err = has_raised(mi, mi->source, counter, &is_needed, m);
-	return err || !(has_begun || is_needed) ? err : raise_level(mi, m);
+	if (!err && standby.mark < level)
+		err = ask_if_raised(mi, mi->source, counter, &source, m);
+	if (err || (standby.mark < level && source.mark < level))
+		return err;
+	if (source.mark > level && source.mark <= standby.level)
+		level = source.mark;
+	return raise_level(mi, level, m);
 }
 
 /* After a failover, only one of the two may be raised. No number that either has shown comes again. */
@@ -287,12 +290,12 @@ int mirror_take_counter(struct mirror *mi, uint64_t *counter, struct msg *m)
 int mirror_take_version(struct mirror *mi, const struct fs_backend *standby, struct msg *m)
 {
 	uint64_t counter = 0;
-	bool is_needed = false;
+	struct kv_report r = {0};
 	int err = kv_site_get_counter(mi->standby, &counter, m);
 
 	if (!err)
-		err = has_raised(mi, mi->standby, counter, &is_needed, m);
-	return err || !is_needed ? err : fs_raise_sealed(standby, m);
+		err = ask_if_raised(mi, mi->standby, counter, &r, m);
+	return err || !kv_has(r.mark, KV_FEATURE_NEAR_STRIPES) ? err : fs_raise_sealed(standby, m);
 }
 
 /* ---- vouching and undoing ---- */

@@ -40,7 +40,7 @@ done
 if [ "$*" = --quick ]; then
 	# `make test` builds no releases, so a case that needs one must fail in every tree.
 	export RELEASES_DIR=/no-releases-for-quick.list
-	unset OLD LAST LEVEL3 LEVEL4 LEVEL5 LEVEL6
+	unset OLD LAST LEVEL3 LEVEL4 LEVEL5 LEVEL6 LEVEL8
 	set --
 	while read -r name only; do
 		set -- "$@" "$name"

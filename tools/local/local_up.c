@@ -525,7 +525,7 @@ void local_tell_up(const struct local_run *u, const struct local_args *a)
 		       command, endpoints);
 	printf("  look       %s status --endpoints %s\n", command, endpoints);
 	printf("  stop       %s%s local down --data %s\n", sudo, command, data);
-	if (shape.level < KV_LEVEL_FINISHED)
+	if (shape.level < kv_level_to_finish(shape.level))
 		printf("the upgrade is unfinished; read `paxfs upgrade --help` first.\n"
 		       "This enables %s, for good:\n"
 		       "  %s%s upgrade --finish --endpoints %s\n",

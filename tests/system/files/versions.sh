@@ -3,45 +3,12 @@
 # and back again, under load on a mount of each version. Then the upgrade is finished and the store closed.
 # Stores of a release grow. Runs the builds of `make releases`, unless OLD (level 1), LAST (level 2), LEVEL3,
 # LEVEL4, LEVEL5 and LEVEL6 name binaries.
-# shellcheck source=tests/system/lib/space_lib.sh
-. "$(dirname "$0")/../lib/space_lib.sh"
+# shellcheck source=tests/system/lib/rolling_lib.sh
+. "$(dirname "$0")/../lib/rolling_lib.sh"
 
-unset DOOR
+OLDEST=$OLD
 
 test_the_releases_are_built() { need_releases; }
-see_each_other() { # see_each_other WRITER READER
-	local i
-	for i in $(seq 6); do
-		[ ! -e "$2/d/$i" ]
-		mkdir_anywhere "$1/d/$i"
-		[ -z "$(ls -A "$2/d/$i")" ]
-		echo "$i" >"$1/d/f"
-		[ "$(cat "$2/d/f")" = "$i" ]
-		mv "$1/d/f" "$1/d/$i/"
-		[ ! -e "$2/d/f" ]
-		[ "$(ls "$2/d/$i")" = f ]
-		chmod 600 "$1/d/$i/f"
-		[ "$(stat -c %a "$2/d/$i/f")" = 600 ]
-	done
-	dd if="$T/random" of="$1/d/large" bs=1M seek=63 status=none
-	cmp -i 0:63M "$T/random" "$2/d/large"
-	rm -r "${1:?}"/d/*
-	[ -z "$(ls "$2/d")" ]
-}
-all_agree() {
-	see_each_other "$MNT" "$MNT2"
-	see_each_other "$MNT2" "$MNT"
-	until_true 30 "$OLD" status --endpoints "$(store_endpoints)"
-	until_true 30 all_serving
-}
-restart() { # restart NODE BINARY
-	local pid
-	pid=$(node_pid "$1")
-	kill "$pid"
-	until_true 30 gone "$pid"
-	"$2" local up --data "$T/data"
-	[ "/proc/$(node_pid "$1")/exe" -ef "$2" ]
-}
 replace() {
 	restart "$@"
 	all_agree
@@ -198,13 +165,6 @@ afresh() {
 	for node in 4 5 6; do [ ! -e "$T/pid.n$node" ] || node_kill $node; done
 	rm -rf "$T/data" "$T/keys" "$T"/pid.n*
 	mkdir -p "$T/data"
-}
-roll() { # roll BINARY NODE...
-	local node
-	for node in "${@:2}"; do
-		restart "$node" "$1"
-		until_true 30 all_serving
-	done
 }
 many_files() { # many_files NAME COUNT: as one transaction
 	px txn --mount "$MNT2" -- sh -c "mkdir '$MNT2/$1' && cd '$MNT2/$1' && seq $2 | xargs touch"
@@ -692,10 +652,6 @@ test_level_4_programs_use_the_newest() {
 
 # ---- from level 5 to the newest ----
 
-no_node_doubts_its_data() {
-	if grep -E 'AMNESIA|in its tally|tallies .* differ|replica is damaged' "$T"/data/n?.log; then return 1; fi
-	soon holds health '.status != "critical"'
-}
 test_level_5_rolls_forth_and_back() {
 	afresh
 	PAXFS=$LEVEL5 store_up 3 2
@@ -725,24 +681,6 @@ test_level_5_rolls_forth_and_back() {
 	"$LEVEL5" scrub --wait
 	no_node_doubts_its_data
 }
-arrives_under_load() { # arrives_under_load RELEASE: which all nodes run
-	endpoints
-	roll "$PAXFS" 1 2
-	kill_node 3
-	exits 0 "level $NEWEST_LEVEL is in force" px upgrade --finish --without 3 -t 60
-	"$1" local up --data "$T/data"
-	until_true 30 grep -q 'node 3 has missed the upgrade' "$T/data/n1.log"
-	exits 1 'restart node 3 with a newer paxfs' px status
-	roll "$PAXFS" 3
-	until_true 30 grep -q "marked for level $NEWEST_LEVEL" "$T/data/n3.log"
-	kill_node 3
-	exits 1 "needs a newer paxfs, of level $NEWEST_LEVEL" timeout 20 "$1" node --listen "${EP##*,}" --data "$T/data/n3"
-	restart_nodes
-	soon all_serving
-	lead_all 3
-	px scrub --wait
-	no_node_doubts_its_data
-}
 test_the_newest_level_cuts_off_a_node_of_level_5() { arrives_under_load "$LEVEL5"; }
 test_level_5_programs_use_the_newest() {
 	endpoints
@@ -753,16 +691,6 @@ test_level_5_programs_use_the_newest() {
 	done
 	PAXFS=$LEVEL5 holds upgrade ".level == $NEWEST_LEVEL"
 	PAXFS=$LEVEL5 soon holds health '.status != "critical"'
-	all_agree
-}
-takes_over() { # takes_over BINARY: the mount at $MNT
-	exec 7>"$MNT/locked"
-	flock 7
-	PAXFS=$1 px mount --upgrade "$MNT"
-	[ "/proc/$(server_of "$(mount_pid)")/exe" -ef "$1" ]
-	if flock -n "$MNT2/locked" true; then die "the lock is lost"; fi
-	echo held >&7
-	exec 7>&-
 	all_agree
 }
 test_a_mount_of_level_5_is_taken_over_under_load() {

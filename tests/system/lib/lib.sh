@@ -21,9 +21,10 @@ passed=0
 failed=0
 RELEASES_DIR=${RELEASES_DIR:-${PROG%/tests/*}/releases}
 LEVEL6=${LEVEL6:-$RELEASES_DIR/a3c23f6a/paxfs}
+LEVEL8=${LEVEL8:-$RELEASES_DIR/9d566dbf/paxfs}
 THIS_VERSION=$PAXFS
 FOUNDER= # see for_releases
-export NEWEST_LEVEL=7 NEW_STORE_LEVEL=8 # after `upgrade --finish`, and of a new store
+export NEWEST_LEVEL=7 NEW_STORE_LEVEL=9 # after `upgrade --finish` from 0.6.0 or older, and of a new store
 # shellcheck source=tests/system/lib/confined_lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/confined_lib.sh"
 

@@ -1,4 +1,5 @@
-/* Preloaded: clone() fails, as on a machine that forbids user namespaces. Threads and fork() do not call it. */
+/* Preloaded: clone() fails, as on a machine that forbids user namespaces.
+ * Threads and fork() do not call it. */
 #include <errno.h>
 
 int clone(int (*fn)(void *), void *stack, int flags, void *arg, ...);

@@ -3,7 +3,7 @@
 #
 # UPGRADES        in each caching mode (50)
 # UPGRADE_INODES  that the kernel knows while the pause is measured (2000); 1,000 other files are open
-# LEVEL6          the program of 0.6.0 (that of `make releases`)
+# LEVEL6, LEVEL8  the programs of 0.6.0 and 0.7.0 (those of `make releases`)
 # KEEP_STATE      a file that gets the saved state of a_late_successor (tests/stores/README.md)
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
@@ -138,6 +138,9 @@ test_cache_fsync() { upgrades_under_work fsync cache=fsync; }
 test_default_of_level_6() { upgrades_under_work default6 rw 5 "$LEVEL6"; }
 test_cache_close_of_level_6() { upgrades_under_work close6 cache=close 5 "$LEVEL6"; }
 test_cache_fsync_of_level_6() { upgrades_under_work fsync6 cache=fsync 5 "$LEVEL6"; }
+test_default_of_level_8() { upgrades_under_work default8 rw 5 "$LEVEL8"; }
+test_cache_close_of_level_8() { upgrades_under_work close8 cache=close 5 "$LEVEL8"; }
+test_cache_fsync_of_level_8() { upgrades_under_work fsync8 cache=fsync 5 "$LEVEL8"; }
 
 # The third waiter gets a bell when the first leaves. 0.6.0 then removes that waiter, but knows no bells.
 test_level_6_takes_over_a_rung_waiter() {

@@ -58,11 +58,12 @@ has_its_volume() { # as make_volume left it
 		and .quota_inodes == 100 and .used_inodes == 3 and .used_bytes > 524288' "$T/volumes"
 }
 upgrades_from() { # upgrades_from LEVEL: of a stopped store
+	local goal=$(($1 > NEWEST_LEVEL ? NEW_STORE_LEVEL : NEWEST_LEVEL))
 	[ "$1" -ge 4 ] || [ ! -e "$T/data/n1/blocks" ] # the way back is open
 	up >"$T/said"
-	[ "$1" = "$NEWEST_LEVEL" ] || grep 'upgrade --finish' "$T/said"
+	[ "$1" = $goal ] || grep 'upgrade --finish' "$T/said"
 	"$PAXFS" upgrade --endpoints "$(store_endpoints)" | grep "^level $1 is in force"
-	"$PAXFS" upgrade --finish --endpoints "$(store_endpoints)" | grep "^level $NEWEST_LEVEL is in force"
+	"$PAXFS" upgrade --finish --endpoints "$(store_endpoints)" | grep "^level $goal is in force"
 }
 opens_whole() { # opens_whole NAME KINDS LEVEL: fsck has these to mend, no others
 	unpack "$1"
@@ -99,6 +100,8 @@ test_level3() { opens_whole level3 '' 3; }
 test_level4() { opens_whole level4 '' 4; }
 test_level5() { opens_whole level5 '' 5; }
 test_level6() { opens_whole level6 '' 6; }
+test_level7() { opens_whole level7 '' 7; }
+test_level8() { opens_whole level8 '' 8; }
 
 site_from() { # site_from SITE NAME
 	[ ! -e "$T/$1" ] || site_down "$1"
@@ -107,31 +110,38 @@ site_from() { # site_from SITE NAME
 	unpack "$2" "$T/$1"
 	site_up "$1"
 }
-test_level6_standby_is_promoted() {
-	site_from b level6-standby
+standby_is_promoted() { # each of these three takes the name of a store
+	site_from b "$1-standby"
 	mirror_is b '.state == "standby" and .phase == "copying"'
 	seq 200000 | cmp - "$B/latest/docs/numbers"
 	at b mirror promote --force --yes
 	site_down b
 	site_up b
-	same_tree level6 "$B"
+	same_tree "$1" "$B"
 	echo promoted >"$B/docs/new"
 	until_true 20 at b fsck
 }
-test_level6_standby_follows_on() {
-	site_from a level6
-	site_from b level6-standby
+standby_follows_on() {
+	site_from a "$1"
+	site_from b "$1-standby"
 	step -o json | jq -se '.[0].resumed and .[1].deleted > 0 and all(.compared | not)'
 	at b mirror verify
 }
-test_level6_backups_go_on() { # with the store of the last case
-	unpack level6-backups
+backups_go_on() { # with the store of the last case
+	rm -rf "$T/backups"
+	unpack "$1-backups"
 	printf third | dd of="$A/layers" bs=32K seek=3 conv=notrunc status=none
 	at a backup --dir "$T/backups" --blocks -o json | jq -e '.sequence == 3 and .stored_bytes == 32768'
 	"$PAXFS" backup --verify "$T/backups" -o json | jq -e '[.archives[].sequence] == [0, 1, 2, 3]'
 	at a restore "$T"/backups/*/*/002-* --into released
-	same_tree level6 "$A/released"
+	same_tree "$1" "$A/released"
 	at a restore "$T/backups" --path layers --into continued
 	cmp "$A/layers" "$A/continued"
 }
+test_level6_standby_is_promoted() { standby_is_promoted level6; }
+test_level6_standby_follows_on() { standby_follows_on level6; }
+test_level6_backups_go_on() { backups_go_on level6; }
+test_level8_standby_is_promoted() { standby_is_promoted level8; }
+test_level8_standby_follows_on() { standby_follows_on level8; }
+test_level8_backups_go_on() { backups_go_on level8; }
 run_tests

@@ -17,7 +17,8 @@ static const char help[] =
 	"back. Restart the nodes with the new program one by one. Until --finish they may\n"
 	"go back. Only admins see the mounts.\n\n"
 	"After --finish, --file-system makes writes to new large files faster. It waits\n"
-	"until no mount or command of 0.6 or older is left, and refuses those for good.\n\n"
+	"until no mount or command of 0.6 or older is left, and refuses those for good.\n"
+	"Then run --finish again, for the levels above 8.\n\n"
 	"If the store is below level 5:\n"
 	"Check your data BEFORE --finish. Up to 0.4.0, a damaged disk could leave copies\n"
 	"that lack records. Until the store has compared the copies, a move or a catch-up\n"
@@ -144,17 +145,19 @@ static int run(struct steering *s)
 {
 	const struct census *c = s->census;
 	struct msg m = {""};
-	bool ready = !find_obstacles(s, &m), prints = !s->options.json && !s->changes;
+	uint32_t level, goal = kv_level_to_finish(census_level(c));
+	bool ready, prints = !s->options.json && !s->changes;
 	int rc = CLI_OK;
 	json_t *nodes;
-	uint32_t level;
 
+	s->request.number = goal;
+	ready = !find_obstacles(s, &m);
 	if (s->changes)
 		rc = ready ? finish(s) : cli_error(CLI_FAILED, "%s", m.text);
 	if (rc != CLI_OK)
 		return rc;
 	level = census_level(c);
-	if (level >= KV_LEVEL_FINISHED) /* nodes of this level may still run an older version */
+	if (level >= goal) /* nodes of this level may still run an older version */
 		msg_add(&m, s->changes || level < KV_LEVEL ? "the upgrade is finished"
 							   : "there is no newer level");
 	else if (ready)
@@ -162,22 +165,21 @@ static int run(struct steering *s)
 			kv_survey_target(&c->survey, &c->roster) == level
 				? "goes to"
 				: "has begun: run it again for",
-			KV_LEVEL_FINISHED);
-	for (uint32_t id = 1; level >= KV_LEVEL_FINISHED && id < NODES_MAX; id++)
+			goal);
+	for (uint32_t id = 1; level >= goal && id < NODES_MAX; id++)
 		if (census_is_cut_off(c, id))
 			msg_add(&m, "; node %u runs an older paxfs: restart it with this one", id);
 	if (level == KV_LEVEL_FINISHED)
-		msg_add(&m, ". `paxfs upgrade --file-system` makes new large files faster, and refuses "
-			    "clients of 0.6 or older");
-	if (level < KV_LEVEL_FINISHED)
-		msg_add(&m, ". Level %u enables %s", KV_LEVEL_FINISHED,
-			kv_features_above(level, &(struct msg){0}));
+		msg_add(&m, ". `paxfs upgrade --file-system` makes new large files faster, opens the "
+			    "way to level %u, and refuses clients of 0.6 or older", KV_LEVEL);
+	if (level < goal)
+		msg_add(&m, ". Level %u enables %s", goal, kv_features_above(level, &(struct msg){0}));
 	if (!kv_has(level, KV_FEATURE_TALLY_VOTES))
 		msg_add(&m, ". Check your data first: see `paxfs upgrade --help`");
 	nodes = list_nodes(c, prints);
 	rc = steering_tell(s,
 			   json_pack("{s:i, s:i, s:b, s:o, s:o?}", "level", (int)level,
-				     "newest_level", (int)u64_max(level, KV_LEVEL_FINISHED), "ready",
+				     "newest_level", (int)u64_max(level, goal), "ready",
 				     ready, "nodes", nodes, "mounts", list_mounts(s, prints)),
 			   "level %u is in force; %s", level, m.text);
 	return s->looks && !ready ? CLI_FAILED : rc;
@@ -194,8 +196,7 @@ static int take_without(const char *command, const char *value, void *to)
 
 int cmd_upgrade(int argc, char **argv)
 {
-	struct steering s = {.run = run,
-			     .request = {.op = KV_STEER_FINISH, .number = KV_LEVEL_FINISHED}};
+	struct steering s = {.run = run, .request = {.op = KV_STEER_FINISH}};
 	bool file_system = false;
 	const struct cli_option options[] = {
 		{"--check",

@@ -198,7 +198,8 @@ static int check(struct steering *s, uint32_t version)
 	if (!is_ready)
 		advise(list, &m);
 	else if (refuses && (!version || (version == FS_VERSION_NEAR && counter >= FS_COUNTER_STEP)))
-		msg_set(&m, 0, "level 8 is in force; the store refuses clients of 0.6 or older");
+		msg_set(&m, 0, "level %u is in force; the store refuses clients of 0.6 or older",
+			census_level(s->census));
 	else if (refuses)
 		msg_set(&m, 0, "the step is unfinished: run `paxfs upgrade --file-system`");
 	else
@@ -251,8 +252,9 @@ int upgrade_fs(struct steering *s, int (*raise_level)(struct steering *s))
 		rc = change(s, fs_raise_both);
 	if (rc != CLI_OK)
 		return rc;
-	return tell(s, version ? FS_VERSION_NEAR : 0, json_array(),
-		    version ? "level 8 is in force; the file system has version 3, and refuses clients "
-			      "of 0.6 or older"
-			    : "level 8 is in force; the standby refuses clients of 0.6 or older");
+	msg_set(&m, 0, "level %u is in force; the %s refuses clients of 0.6 or older",
+		census_level(s->census), version ? "file system has version 3, and" : "standby");
+	if (census_level(s->census) < KV_LEVEL)
+		msg_add(&m, ". `paxfs upgrade --finish` goes on to level %u", KV_LEVEL);
+	return tell(s, version ? FS_VERSION_NEAR : 0, json_array(), m.text);
 }

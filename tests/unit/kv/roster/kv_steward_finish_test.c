@@ -132,7 +132,7 @@ static void an_older_node_holds_the_level_back(void)
 {
 	programs[4].speaks = KV_LEVEL_ROSTER;
 	CHECK_ERR(finish(4), ERR_CONDITION);
-	CHECK_CONTAINS(why.text, "node 4 runs a paxfs below level 8");
+	CHECK_CONTAINS(why.text, "node 4 runs a paxfs below level 9");
 	CHECK_U64_EQ(marked, 0);
 }
 

@@ -56,7 +56,8 @@ enum kv_level_source {
 	X(TIGHT_COPIES, 8, PROGRAM, "a copy that takes from the margin", false)                    \
 	X(NEAR_STRIPES, 8, MARK, "version 3 of the file system", false)                            \
 	X(WRITERS, 8, MARK, "a confined mount that writes", false)                                 \
-	X(READER_HOLDS, 9, MARK, "locks and open files of read-only keys", true)
+	X(READER_HOLDS, 9, MARK, "locks and open files of read-only keys", true)                   \
+	X(LOST_WRITES, 9, MARK, "a salvage", false)
 
 #define X(name, level, source, text, advertised) KV_FEATURE_##name,
 enum kv_feature { KV_FEATURES(X) KV_FEATURE_COUNT };

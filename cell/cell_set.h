@@ -7,8 +7,6 @@
 
 #define CELL_SET_MAX (ENTRY_SIZE_MAX / CELL_SIZE)
 
-#define CELL_LOST_TEXT "PAXFS LOST THIS BLOCK OF A FILE" /* unlike zeros, grep finds it */
-
 struct cell_set;
 
 struct cell_origin {
@@ -60,9 +58,9 @@ bool cell_set_synced(const struct cell_set *set);
 
 /* Puts each block at its offset in @bytes, also before the set is written. ERR_CORRUPT. */
 int cell_set_read(struct cell_set *set, uint8_t *bytes);
-/* Before the start: gives up the blocks whose cells are damaged, and counts them. They then read as
- * lines of CELL_LOST_TEXT, and the engine cannot claim their cells. */
-uint32_t cell_set_salvage(struct cell_set *set);
+/* Before the start: gives up the blocks whose cells are damaged. Returns their number, and their
+ * @offsets. cell_set_read then skips them, and the engine cannot claim their cells. */
+uint32_t cell_set_salvage(struct cell_set *set, uint32_t offsets[static CELL_SET_MAX]);
 
 /* Lets cell_claim() find the blocks at their offsets in @bytes. End the offer before these bytes
  * change or are freed. The offer has a reference to the set. */

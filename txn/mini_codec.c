@@ -12,6 +12,7 @@ uint32_t txn__mut_flags(const struct txn_mut *u)
 	case TXN_PUT:
 	case TXN_PATCH:
 	case TXN_OR:
+	case TXN_LOSE:
 		return PART_WRITES | PART_ADDS_DATA;
 	case TXN_DELETE:
 	case TXN_DELETE_RANGE:
@@ -123,6 +124,7 @@ void txn__part_mut(struct buf *b, const struct txn_mut *u, uint32_t index)
 		break;
 	case TXN_PUT:
 	case TXN_OR:
+	case TXN_LOSE:
 		enc_bytes(b, u->value);
 		break;
 	case TXN_ADD:
@@ -288,7 +290,7 @@ static void dec_patch(struct dec *d, struct txn_mut *u)
 static void dec_mut(struct dec *d, struct txn_mut *u, uint32_t *index)
 {
 	*u = (struct txn_mut){0};
-	u->kind = (enum txn_mut_kind)dec_u64_max(d, TXN_REVERT);
+	u->kind = (enum txn_mut_kind)dec_u64_max(d, TXN_LOSE);
 	*index = (uint32_t)dec_u64_max(d, TXN_MUTS_MAX - 1);
 	u->key = dec_key(d);
 	switch (u->kind) {
@@ -307,6 +309,11 @@ static void dec_mut(struct dec *d, struct txn_mut *u, uint32_t *index)
 	case TXN_PUT:
 	case TXN_OR:
 		u->value = dec_bytes(d, VALUE_SIZE_MAX);
+		return;
+	case TXN_LOSE:
+		u->value = dec_bytes(d, BLOCK_SIZE);
+		if (u->value.len != BLOCK_SIZE || !txn_key_is_block(u->key))
+			dec_fail(d);
 		return;
 	case TXN_ADD:
 		u->field = dec_number_field(d);
@@ -402,6 +409,7 @@ int txn__part_decode(struct part *p, struct slice body)
 		check_ascending(&d, p->read_index, i);
 		resolve_from(&d, p, i);
 	}
+	p->mut_bytes = dec_rest(&d);
 	for (uint32_t i = 0; i < p->mut_count && !d.err; i++) {
 		dec_mut(&d, &p->muts[i], &p->mut_index[i]);
 		check_ascending(&d, p->mut_index, i);
@@ -412,6 +420,25 @@ int txn__part_decode(struct part *p, struct slice body)
 	if ((flags | (p->claimant ? PART_CLAIMED : 0)) != p->flags)
 		dec_fail(&d);
 	return dec_end(&d);
+}
+
+/* However an integer is encoded, its last byte is the lowest. */
+const uint8_t *txn__part_kind_at(const struct part *p, const uint8_t *value)
+{
+	struct dec d;
+
+	dec_init(&d, p->mut_bytes);
+	for (uint32_t i = 0; i < p->mut_count; i++) {
+		struct dec kind = d;
+		struct txn_mut u;
+		uint32_t index;
+
+		(void)dec_u64(&kind);
+		dec_mut(&d, &u, &index);
+		if (u.value.p == value)
+			return dec_rest(&kind).p - 1;
+	}
+	return NULL;
 }
 
 /* Each list's first item begins with kind, index and key. */

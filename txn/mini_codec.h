@@ -35,6 +35,7 @@ struct part {
 	struct txn_cond *conds;
 	struct txn_read *reads;
 	struct txn_mut *muts;
+	struct slice mut_bytes; /* the mutations, as the body has them */
 	uint32_t *cond_index, *read_index, *mut_index; /* places in the whole */
 	uint32_t cond_count, read_count, mut_count;
 	uint32_t cond_cap, read_cap, mut_cap;
@@ -46,6 +47,8 @@ struct part {
 void txn__part_release(struct part *p);
 int txn__part_decode(struct part *p, struct slice body); /* ERR_PROTO */
 struct slice txn__part_first_key(struct slice body);	/* also at a pin; empty: there is none */
+/* The byte of the body that has the kind of the mutation with this @value; NULL: none has it. */
+const uint8_t *txn__part_kind_at(const struct part *p, const uint8_t *value);
 
 /* Encoding, item by item, after the head. */
 void txn__part_head(struct buf *b, uint32_t flags, uint32_t conds, uint32_t reads, uint32_t muts);

@@ -98,6 +98,8 @@ enum txn_mut_kind {
 		     * (machine/README.md, "Time") */
 	TXN_REVERT, /* in a standby: the key gets back the value that the group's newest pin sees, if
 		     * any. It runs after all other mutations. Below level 7: ERR_PROTO */
+	TXN_LOSE,   /* a PUT of a whole block that a salvage has given up; no client sends it. It stores
+		     * a lost block, whose last slot (be64) begins the value. Needs level 9 */
 };
 
 struct txn_mut {

@@ -109,6 +109,10 @@ void kv_replica_free(struct kv_replica *r); /* callers must have been answered; 
 
 /* Start: each record of the log, then start. ERR_PROTO for an entry that is none, ERR_CORRUPT. */
 int kv_replica_restore(struct kv_replica *r, const struct wal_record *rec);
+/* Before that record is restored: its entry writes lost blocks instead of those at @offsets. Writes in
+ * the log, and in the @added slots behind it, count as made before the loss. */
+void kv_replica_salvage(struct kv_replica *r, const struct wal_record *rec, const uint32_t *offsets,
+			uint32_t count, uint64_t added);
 int kv_replica_start(struct kv_replica *r, const struct kv_time *t);
 
 /* ---- what happens to it ---- */

@@ -1,6 +1,7 @@
 /* The blocks of an entry that go to cells (cell/README.md, "From an entry to a key"). */
 #include "base/check.h"
 #include "base/err.h"
+#include "base/mem.h"
 #include "base/u64.h"
 #include "cell/cell_set.h"
 #include "kv/replica/replica_internal.h"
@@ -110,12 +111,96 @@ int kv__cells_restore(struct kv_replica *r, const struct wal_record *rec, struct
 	if (!err)
 		err = paxos_entry_decode(rec->ballot, rec->slot, buf_slice(&whole), out);
 	buf_release(&whole);
-	if (!err && is_needed)
+	if (!err && is_needed) {
+		kv__salvage_entry(r, *out);
 		offer(r, *out, rec->cells);
+	}
 	if (err != ERR_IO)
 		return err;
 	r->unreadable_slot = u64_max(r->unreadable_slot, rec->slot);
 	paxos_restore_promise(r->paxos, rec->ballot);
 	*out = NULL;
 	return 0;
+}
+
+/* ---- salvage ---- */
+
+struct salvage {
+	SLIST_ENTRY(salvage) link;
+	paxos_ballot ballot;
+	uint64_t slot, added;
+	struct tsm_loss loss;
+	struct paxos_entry *restored; /* until the start, which knows the end of the log */
+	uint32_t count;
+	[[gnu::counted_by(count)]] uint32_t offsets[];
+};
+
+void kv_replica_salvage(struct kv_replica *r, const struct wal_record *rec, const uint32_t *offsets,
+			uint32_t count, uint64_t added)
+{
+	struct salvage *s = mem_must_alloc(sizeof(*s) + count * sizeof(*offsets));
+
+	CHECK(!r->started);
+	*s = (struct salvage){
+		.ballot = rec->ballot, .slot = rec->slot, .added = added, .count = count};
+	s->loss = (struct tsm_loss){r->group, rec->slot + added};
+	memcpy(s->offsets, offsets, count * sizeof(*offsets));
+	SLIST_INSERT_HEAD(&r->salvages, s, link);
+}
+
+/* No job and no message has @e yet, so its bytes may change. */
+static void lose_blocks(const struct salvage *s, struct paxos_entry *e)
+{
+	uint32_t done = 0;
+	struct dec d;
+
+	dec_init(&d, slice_of(e->data, e->len));
+	while (done < s->count) {
+		struct slice command = dec_bytes(&d, COMMAND_SIZE_MAX);
+		size_t begin;
+
+		CHECK(d.err == 0);
+		begin = (size_t)(command.p - e->data);
+		for (; done < s->count && s->offsets[done] < begin + command.len; done++)
+			tsm_command_lose((uint8_t *)(uintptr_t)command.p, command.len,
+					 s->offsets[done] - begin, s->loss);
+	}
+}
+
+void kv__salvage_entry(struct kv_replica *r, struct paxos_entry *e)
+{
+	struct salvage *s;
+
+	SLIST_FOREACH(s, &r->salvages, link) {
+		if (s->slot != e->slot || s->ballot != e->ballot)
+			continue;
+		lose_blocks(s, e);
+		if (!r->started && !s->restored)
+			s->restored = paxos_entry_ref(e);
+		return;
+	}
+}
+
+void kv__salvage_start(struct kv_replica *r)
+{
+	struct salvage *s;
+
+	SLIST_FOREACH(s, &r->salvages, link) {
+		s->loss.last_slot = r->restored_slot + s->added;
+		if (s->restored)
+			lose_blocks(s, s->restored);
+		paxos_entry_unref(s->restored);
+		s->restored = NULL;
+	}
+}
+
+void kv__salvage_release(struct kv_replica *r)
+{
+	struct salvage *s;
+
+	while ((s = SLIST_FIRST(&r->salvages)) != NULL) {
+		SLIST_REMOVE_HEAD(&r->salvages, link);
+		paxos_entry_unref(s->restored);
+		mem_free(s);
+	}
 }

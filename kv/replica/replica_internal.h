@@ -107,6 +107,7 @@ struct kv_replica {
 	size_t mark_first, mark_count, mark_cap;
 	struct buf scratch;
 	bool has_offered; /* its entries in memory may pin cells */
+	SLIST_HEAD(, salvage) salvages; /* entries whose blocks this start has given up */
 
 	/* commands */
 	struct command_list queue;
@@ -301,6 +302,9 @@ void kv__feed_fail(struct kv_replica *r, int err);
 struct cell_set *kv__cells_take(struct kv_replica *r, struct paxos_entry *e); /* NULL: none */
 /* Decodes a replayed entry that has cells. *@out is NULL if one of them is damaged. */
 int kv__cells_restore(struct kv_replica *r, const struct wal_record *rec, struct paxos_entry **out);
+void kv__salvage_entry(struct kv_replica *r, struct paxos_entry *e); /* just decoded from the log */
+void kv__salvage_start(struct kv_replica *r); /* the whole log is restored */
+void kv__salvage_release(struct kv_replica *r);
 
 /* ---- replica_history.c ---- */
 void kv__history_peer(struct kv_replica *r, uint32_t node, bool up);

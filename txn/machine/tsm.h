@@ -397,6 +397,9 @@ struct tsm_loss { /* the end of the group's log when a block is given up */
  * nothing, and needs no machine. Errors of the store. */
 int tsm_give_up(struct txn_store *s, enum txn_table table, struct slice key, struct tsm_loss at,
 		struct buf *out);
+/* Changes @command in place, so that it writes a lost block instead of the one at @offset. That is the
+ * value of a PUT of tsm_command_mutations, or a block of tsm_command_imports. It may be repeated. */
+void tsm_command_lose(uint8_t *command, size_t len, size_t offset, struct tsm_loss at);
 
 bool tsm_has_waiters(const struct tsm *t); /* for locks: parts, reads, a hold or a freeze */
 

@@ -290,9 +290,14 @@ static void change_lost(struct tsm *t, struct overlay_node *n, const struct txn_
 		t->part.patches_lost = true;
 }
 
+static uint64_t lost_version_of(const struct tsm *t, const struct txn_mut *u)
+{
+	return txn__lost_version((struct tsm_loss){t->cfg.group, be64_get(u->value.p)}, true);
+}
+
 int txn__mutate(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64_t *number)
 {
-	bool replaces = u->kind == TXN_PUT || u->kind == TXN_DELETE;
+	bool replaces = u->kind == TXN_PUT || u->kind == TXN_LOSE || u->kind == TXN_DELETE;
 	struct overlay_node *n;
 	int err = 0;
 
@@ -304,9 +309,9 @@ int txn__mutate(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64_t
 	if (!n)
 		return t->err;
 	if (replaces) { /* they need no copy of the value */
-		n->exists = u->kind == TXN_PUT;
+		n->exists = u->kind != TXN_DELETE;
 		n->value = n->exists ? u->value : (struct slice){0};
-		n->lost = 0;
+		n->lost = u->kind == TXN_LOSE ? lost_version_of(t, u) : 0;
 		return 0;
 	}
 	if (n->lost)

@@ -23,6 +23,12 @@ bool txn__stored_is_undated(struct slice stored)
 	return tsm_stored_is_lost(stored) && stored.p[0] == TAG_UNDATED;
 }
 
+uint64_t txn__lost_version(struct tsm_loss at, bool is_dated)
+{
+	return (uint64_t)(is_dated ? TAG_LOST : TAG_UNDATED) << 56 |
+	       (uint64_t)at.group << SLOT_BITS | (at.last_slot & SLOT_MASK);
+}
+
 bool txn__precedes_loss(const struct tsm *t, uint64_t lost)
 {
 	return (lost << 8 >> (8 + SLOT_BITS)) == t->cfg.group && t->slot <= (lost & SLOT_MASK);
@@ -93,9 +99,30 @@ int tsm_give_up(struct txn_store *s, enum txn_table table, struct slice key, str
 		return err ? err : ERR_CORRUPT;
 	len = out->len;
 	buf_reset(out);
-	buf_add_be64(out, (uint64_t)(is_exact ? TAG_LOST : TAG_UNDATED) << 56 |
-				  (uint64_t)at.group << SLOT_BITS | (at.last_slot & SLOT_MASK));
+	buf_add_be64(out, txn__lost_version(at, is_exact));
 	buf_add_be64(out, stamp);
 	buf_resize(out, len);
 	return buf_ok(out) ? 0 : ERR_NOMEM;
+}
+
+void tsm_command_lose(uint8_t *command, size_t len, size_t offset, struct tsm_loss at)
+{
+	uint8_t *block = command + offset;
+	struct part p = {0};
+	const uint8_t *kind;
+	struct command c;
+
+	CHECK(offset >= HEADER_SIZE && offset + BLOCK_SIZE <= len);
+	CHECK(txn__command_decode(slice_of(command, len), &c) == 0);
+	if (c.kind == CMD_MOVE) { /* a page has values as they are stored */
+		if (!txn__stored_is_undated(slice_of(block - HEADER_SIZE, HEADER_SIZE)))
+			be64_put(block - HEADER_SIZE, txn__lost_version(at, true));
+		return;
+	}
+	CHECK(txn__part_decode(&p, c.kind == CMD_REQUEST ? c.parts[0].body : c.body) == 0);
+	kind = txn__part_kind_at(&p, block);
+	CHECK(kind && (*kind == TXN_PUT || *kind == TXN_LOSE));
+	command[kind - command] = TXN_LOSE;
+	be64_put(block, at.last_slot);
+	txn__part_release(&p);
 }

@@ -10,7 +10,9 @@ int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *v
 /* As tsm_stored_value, but a lost block has a version and a length, too. */
 struct slice txn__stored_outline(struct slice stored, uint64_t *version);
 bool txn__stored_is_undated(struct slice stored); /* lost, and its stamp is only a lower bound */
-/* Was this entry in the log when a block was given up? @lost: what that block has as its version. */
+uint64_t txn__lost_version(struct tsm_loss at, bool is_dated); /* as a lost block stores it */
+/* Was this entry in the log when a block was given up? @lost: what that block has as its version.
+ */
 bool txn__precedes_loss(const struct tsm *t, uint64_t lost);
 bool txn__stored_ok(struct slice stored);
 uint64_t txn__stored_stamp(struct slice stored); /* 0 if it is damaged */

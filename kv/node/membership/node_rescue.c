@@ -7,6 +7,7 @@
 #include "base/logger.h"
 #include "base/u64.h"
 #include "kv/node/node_internal.h"
+#include "kv/roster/rescue.h"
 
 /* DATADIR_RESCUE: the last kv_halt, and the salvaged groups */
 
@@ -114,6 +115,11 @@ static bool is_only_node(const struct kv_node *n)
 		if (n->roster.nodes[i].id != n->cfg.id && n->roster.nodes[i].state != KV_NODE_GONE)
 			return false;
 	return true;
+}
+
+uint64_t kv__rescue_slots_added(const struct kv_node *n, uint32_t group)
+{
+	return n->rescue.salvaged.has[group] ? KV_RESCUE_SLOT_LEAP / 2 : 0;
 }
 
 /* This node's roster may be stale, so any other node may have a copy. */

@@ -26,6 +26,9 @@ bool kv__is_halted(const struct kv_node *n);
 int kv__rescue_load(struct kv_node *n, struct msg *m); /* before the replicas' first step */
 void kv__rescue_restrain(struct kv_node *n);	       /* halts or frees the replicas */
 int kv__rescue_halt(struct kv_node *n, const struct kv_halt *h); /* ERR_STALE, ERR_BUSY, ERR_IO */
+/* A rescue may add entries from any other log to a salvaged copy, but not more than so many. They
+ * too were written before its losses. */
+uint64_t kv__rescue_slots_added(const struct kv_node *n, uint32_t group);
 /* In the replay: marks @group as salvaged, and halts this node until a rescue has run. */
 int kv__rescue_demand(struct kv_node *n, uint32_t group);
 int kv__rescue_demand_now(struct kv_node *n, uint32_t group); /* the same, in a running node */

@@ -8,7 +8,6 @@
 #include "kv/bad_blocks_wire.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_mend.h"
-#include "kv/roster/rescue.h"
 
 struct surrender {
 	struct node_group *group;
@@ -91,12 +90,9 @@ static void given_up(struct kv_job *job)
 	mem_free(s);
 }
 
-/* A rescue may add entries from any other log. They too were written before the loss. */
 static struct tsm_loss loss_of(const struct node_group *g)
 {
-	uint64_t added = g->node->rescue.salvaged.has[g->id] ? KV_RESCUE_SLOT_LEAP / 2 : 0;
-
-	return (struct tsm_loss){g->id, last_slot(g) + added};
+	return (struct tsm_loss){g->id, last_slot(g) + kv__rescue_slots_added(g->node, g->id)};
 }
 
 static int give_up(struct kv_node *n, const struct kv_caller *c, struct dec *d)

@@ -129,6 +129,8 @@ test_a_replica_with_a_damaged_entry_does_not_vote() {
 damage_the_log() { # all nodes crash, and node 1 comes back alone
 	local n
 	put_victim d0/hit
+	[ -z "${LATER_WRITE:-}" ] || head -c 200 /dev/urandom |
+		dd of="$MNT/d0/hit" bs=200 seek=32668 oflag=seek_bytes iflag=fullblock conv=notrunc,fsync
 	cp "$MNT/d0/hit" "$T/hit"
 	put "$MNT" d0/later 1
 	umount "$MNT"
@@ -146,11 +148,14 @@ salvage_a_block() {
 }
 only_that_block_is_lost() {
 	faulty_mount
-	[ "$(grep -rl 'PAXFS LOST THIS BLOCK' "$MNT"/d?)" = "$MNT/d0/hit" ]
+	exits 1 'Input/output error' dd if="$MNT/d0/hit" of=/dev/null bs=32K count=1 iflag=direct
+	exits 1 'Input/output error' dd if=/dev/zero of="$MNT/d0/hit" bs=100 count=1 conv=notrunc,fsync
 	cmp -i 32768 "$T/hit" "$MNT/d0/hit"
 	watch_node 1
-	px scrub --wait -t 120
+	exits 1 'no running node can read 1 block of d0/hit ' px scrub --wait -t 120
+	[ "$(grep -c 'no running node' "$T/said")" = 1 ]
 	remove hit
+	soon px scrub --wait -t 120
 	put "$MNT" d0/new 1
 	nothing_lost
 	px fsck
@@ -169,21 +174,35 @@ test_the_salvage_of_the_manual() {
 	NODES=2 damage_the_log
 	type_page "${page[@]}" '[1-3]' "s| /data| $T/data/n1|; s|/var/backups|$T|
 		s/systemctl stop.*/node_kill 1 TERM/; s/systemctl start.*/serve 1/"
-	faulty_mount
-	type_page "${page[@]}" 4 "s|/srv|$MNT|"
+	type_page "${page[@]}" 4 's|projects/video|d0/hit|; s/--wait/& || true/'
 	rm -r "$T/before-salvage"
 }
-test_the_last_survivor_gives_up_a_damaged_block() { # with the command of the last release, and back to that release
-	need_releases
-	PAXFS=$LEVEL4 three_nodes
+# A later write has changed the end of that block and the next one, and was acknowledged.
+test_a_later_write_to_a_salvaged_block_keeps_its_other_changes() {
+	flushed_store ext4:9000
+	LATER_WRITE=1 salvage_a_block
+	only_that_block_is_lost
+}
+test_the_last_survivor_gives_up_a_damaged_block() {
+	three_nodes
 	node_kill 3
 	NODES=2 salvage_a_block
-	serve 3
-	exits 1 'node 3 was given up' "$LEVEL4" rescue --dead 2 --yes
-	node_kill 3
 	px rescue --dead 2,3 --dry-run -o json | jq -e '.salvaged and (.resumed | not)'
-	"$LEVEL4" rescue --dead 2,3 --yes
-	PAXFS=$LEVEL4 only_that_block_is_lost
+	px rescue --dead 2,3 --yes
+	only_that_block_is_lost
+}
+test_a_salvage_needs_a_finished_upgrade() {
+	local released=$RELEASES_DIR/9d566dbf/paxfs
+	PAXFS=$released flushed_store ext4:9000
+	damage_the_log
+	touch "$T/data/n1/salvage"
+	watch_node 1
+	has_logged 1 'cannot salvage before'
+	if has_logged 1 'gave up'; then die "it has salvaged"; fi
+	node_kill 1 TERM
+	touch "$T/data/n1/salvage"
+	PAXFS=$released serve 1
+	has_logged 1 'gave up 32 KiB'
 }
 # Node 2 has the same damage, and node 3 has missed the write.
 test_a_salvage_gives_up_no_node() {

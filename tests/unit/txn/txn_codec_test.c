@@ -188,7 +188,7 @@ static void check_decoded_limits(void)
 	}
 	for (uint32_t i = 0; i < p.mut_count; i++) {
 		CHECK_TRUE(p.muts[i].key.len > 0 && p.muts[i].key.len <= KEY_SIZE_MAX);
-		CHECK_TRUE(p.muts[i].kind >= TXN_PUT && p.muts[i].kind <= TXN_REVERT);
+		CHECK_TRUE(p.muts[i].kind >= TXN_PUT && p.muts[i].kind <= TXN_LOSE);
 		CHECK_TRUE(p.mut_index[i] < TXN_MUTS_MAX);
 	}
 	CHECK_INT_EQ((p.flags & PART_WRITES) != 0, p.mut_count > 0);

@@ -135,6 +135,79 @@ static void a_prepared_write_commits(void)
 	txm_check_value(S, 0, block("b"), "together");
 }
 
+/* ---- salvages ---- */
+
+static uint8_t whole[BLOCK_SIZE];
+
+static void put_whole(const char *name)
+{
+	memset(whole, 'w', sizeof(whole));
+	txn_put(&txm.m, block(name), slice_of(whole, sizeof(whole)));
+}
+
+/* Gives up the first whole block, twice, as a start does. */
+static struct buf salvaged(const struct txm_group *g, struct buf command, uint64_t last_slot)
+{
+	const uint8_t *at = memmem(command.data, command.len, whole, sizeof(whole));
+	size_t offset = (size_t)(at - command.data);
+
+	memset(command.data + offset, 0, BLOCK_SIZE);
+	tsm_command_lose(command.data, command.len, offset, (struct tsm_loss){g->h.cfg.group, 0});
+	tsm_command_lose(command.data, command.len, offset,
+			 (struct tsm_loss){g->h.cfg.group, last_slot});
+	return command;
+}
+
+static void a_salvage_loses_one_write_of_a_request(void)
+{
+	txm_pin(1, false);
+	txn_put(&txm.m, block("b"), slice_str("together"));
+	put_whole("a");
+	put_whole("c");
+	CHECK_OK(txm_apply(S, salvaged(S, txm_request(S, 0, false), S->h.slot + 2)));
+	CHECK_OK(patch("a", 1, "acknowledged"));
+	CHECK_ERR(patch("a", 1, "later"), ERR_CORRUPT);
+	check_lost(S, 0, "a");
+	txm_check_value(S, 1, block("a"), "first");
+	txm_check_value(S, 0, block("b"), "together");
+	txn_get(&txm.m, block("c"));
+	CHECK_OK(txm_read(S, 0));
+	CHECK_SLICE_EQ(txm.r.reads[0].value.value, slice_of(whole, sizeof(whole)));
+}
+
+static void a_salvaged_prepare_outlasts_a_restart(void)
+{
+	struct txn_id id = txn_id_of(TXM_CLIENT + 1, 1);
+
+	put_whole("a");
+	(void)txm_apply(S, salvaged(S, txh_prepare(id, 3, 0, false, &txm.m), 0));
+	txn_mini_reset(&txm.m);
+	txh_restart(&S->h);
+	(void)txm_apply(S, txh_outcome(id, 3, true, txn__tx_find(S->h.tsm[0], id)->stamp));
+	check_lost(S, 0, "a");
+}
+
+static void a_salvage_loses_one_block_of_a_page(void)
+{
+	struct tsm_move_command import = {.op = TSM_MOVE_IMPORT, .from = TXM_FROM, .to = TXM_TO};
+	struct buf command = BUF_INIT;
+
+	put_whole("a");
+	CHECK_OK(apply());
+	txm_begin();
+	CHECK_OK(txm_read_page());
+	import.sequence = ++txm.sequence;
+	import.id = txm.id;
+	import.body = txm.page.bytes;
+	tsm_command_move(&command, &import);
+	CHECK_OK(txm_apply(T, salvaged(T, command, 0)));
+	CHECK_OK(txm_tell(TSM_MOVE_EXPECT)); /* to learn the new position */
+	txm_give();
+	txm_finish();
+	check_lost(T, 0, "a");
+	txm_check_value(T, 0, block("b"), "second");
+}
+
 /* ---- snapshots ---- */
 
 static void it_hides_no_older_value_of_a_snapshot(void)
@@ -245,6 +318,9 @@ static const struct check_test tests[] = {
 	TEST(only_a_write_of_all_its_bytes_revives_it),
 	TEST(the_replay_of_an_earlier_write_succeeds),
 	TEST(a_prepared_write_commits),
+	TEST(a_salvage_loses_one_write_of_a_request),
+	TEST(a_salvaged_prepare_outlasts_a_restart),
+	TEST(a_salvage_loses_one_block_of_a_page),
 	TEST(it_hides_no_older_value_of_a_snapshot),
 	TEST(a_hidden_block_stays_hidden),
 	TEST(a_copy_of_a_snapshot_can_be_lost),

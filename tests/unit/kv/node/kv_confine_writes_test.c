@@ -208,6 +208,8 @@ static void values_have_their_size(void)
 
 	EXPECT(true, txn_put(&m, key(FILE_, 'B', S(ZEROS)), zeros(BLOCK_SIZE)));
 	EXPECT(false, txn_put(&m, key(FILE_, 'B', S(ZEROS)), zeros(BLOCK_SIZE + 1)));
+	EXPECT(false, (txn_put(&m, key(FILE_, 'B', S(ZEROS)), zeros(BLOCK_SIZE)),
+		       m.muts[0].kind = TXN_LOSE));
 	EXPECT(true, txn_patch(&m, key(FILE_, 'B', S(ZEROS)), BLOCK_SIZE - 1, zeros(1)));
 	EXPECT(false, txn_patch(&m, key(FILE_, 'B', S(ZEROS)), BLOCK_SIZE, zeros(1)));
 	EXPECT(true, txn_cut(&m, key(FILE_, 'B', S(ZEROS)), 1));

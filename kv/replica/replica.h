@@ -55,6 +55,7 @@ struct kv_caller { /* whom an answer goes to; the driver's meaning */
 	bool leased;  /* it came inside a KV_LEASED, and its answer renews the lease */
 	bool nameless; /* the session that its KV_LEASED names is not its own */
 	bool tenant;   /* its key is confined to volumes */
+	uint32_t pass; /* as in struct kv_identity */
 	uint64_t trace; /* the id that it brought; or 0 */
 	uint64_t closes; /* the session of another client that its CLOSE ends; or 0 */
 	struct node_call *running; /* until it is answered; may be NULL */
@@ -188,7 +189,7 @@ void kv_replica_read_stale(struct kv_replica *r, const struct kv_caller *c, stru
 void kv_replica_leased(struct kv_replica *r, const struct kv_caller *c, struct slice body,
 		       const struct kv_time *t);
 /* @body: kv_watch_request. Answered with the key's version (kv_watch_reply) when it is another one, by a
- * read, with ERR_TIMEOUT when the wait is over, ERR_BUSY when too many wait. Or a kv_feed_request. */
+ * read, with ERR_TIMEOUT when the wait is over, ERR_BUSY if it has no seat. Or a kv_feed_request. */
 void kv_replica_watch(struct kv_replica *r, const struct kv_caller *c, struct slice body,
 		      const struct kv_time *t);
 void kv_replica_forget(struct kv_replica *r, uint64_t conn); /* closed: its watches end, unanswered */

@@ -30,6 +30,7 @@ struct hint {
 struct parked {
 	TAILQ_ENTRY(parked) link;
 	struct kv_caller caller;
+	struct pool_call pooled;
 	struct kv_feed_request q;
 	uint64_t end_ns;
 	uint64_t passed; /* kv_ring.passed when it came */
@@ -38,7 +39,7 @@ struct parked {
 struct kv_ring {
 	TAILQ_HEAD(hints, hint) hints;
 	TAILQ_HEAD(, parked) calls; /* the oldest first, which ends first */
-	uint32_t call_count, tenant_call_count;
+	struct call_pool pool;
 	uint64_t floor, slot;
 	uint64_t bytes, passed;	    /* of the hints: now, and ever */
 	struct kv_feed_filter news; /* places of the hints since the last turn */
@@ -170,14 +171,18 @@ static bool fill(struct kv_replica *r, const struct parked *p, uint64_t now_ns, 
 
 static void end(struct kv_ring *g, struct parked *p)
 {
-	CHECK(g->call_count > 0);
-	g->call_count--;
-	g->tenant_call_count -= p->caller.tenant;
+	call_pool_leave(&g->pool, &p->pooled);
 	TAILQ_REMOVE(&g->calls, p, link);
 	mem_free(p);
 }
 
-/* Answers @p if it has news, or if it @must. */
+static void fail(struct kv_replica *r, struct parked *p, int err)
+{
+	kv__reply(r, &p->caller, err, (struct slice){0});
+	end(r->ring, p);
+}
+
+/* Answers @p if it has news, or if it @must. Otherwise it waits, if it has a seat. */
 static void examine(struct kv_replica *r, struct parked *p, bool must, const struct kv_time *t)
 {
 	struct buf body = BUF_INIT;
@@ -194,6 +199,8 @@ static void examine(struct kv_replica *r, struct parked *p, bool must, const str
 		kv__reply(r, &p->caller, buf_ok(&body) ? 0 : ERR_NOMEM, buf_slice(&body));
 		end(r->ring, p);
 		r->ring->end_ns = t->mono_ns + LINGER_NS;
+	} else if (!p->pooled.is_seated) {
+		fail(r, p, ERR_BUSY);
 	}
 	buf_release(&body);
 }
@@ -203,7 +210,9 @@ static void examine(struct kv_replica *r, struct parked *p, bool must, const str
 static void park(struct kv_replica *r, const struct kv_caller *c, const struct kv_feed_request *q,
 		 const struct kv_time *t)
 {
+	struct pool_call *loser;
 	struct parked *p, *next;
+	bool has_entered;
 
 	if (!r->ring) {
 		r->ring = mem_must_alloc(sizeof(*r->ring));
@@ -214,12 +223,15 @@ static void park(struct kv_replica *r, const struct kv_caller *c, const struct k
 	TAILQ_FOREACH_SAFE(p, &r->ring->calls, link, next)
 		if (p->caller.conn == c->conn && p->q.subscriber == q->subscriber && p->q.op == q->op)
 			end(r->ring, p);
+	loser = call_pool_loser(&r->ring->pool, c);
+	if (loser)
+		fail(r, container_of(loser, struct parked, pooled), ERR_BUSY);
 	p = mem_must_alloc(sizeof(*p));
 	*p = (struct parked){.caller = *c, .q = *q, .end_ns = t->mono_ns + KV_FEED_WAIT_NS};
 	p->passed = r->ring->passed;
 	TAILQ_INSERT_TAIL(&r->ring->calls, p, link);
-	r->ring->call_count++;
-	r->ring->tenant_call_count += c->tenant;
+	has_entered = call_pool_enter(&r->ring->pool, c, &p->pooled);
+	CHECK(has_entered); /* each visit ends at once */
 	r->ring->end_ns = t->mono_ns + LINGER_NS;
 	examine(r, p, q->op == KV_FEED_POLL && !q->waits, t);
 }
@@ -239,17 +251,13 @@ static void take_notices(struct kv_replica *r, uint64_t conn, struct slice notic
 	}
 }
 
-static int refusal(const struct kv_replica *r, const struct kv_caller *c,
-		   const struct kv_feed_request *q)
+static int refusal(const struct kv_replica *r, const struct kv_feed_request *q)
 {
 	if (r->refused)
 		return ERR_AMNESIA;
 	if (q->op == KV_FEED_FOLLOW ? r->dormant : !r->leading)
 		return ERR_NOT_LEADER;
 	if (q->op == KV_FEED_POLL && !r->serving) /* it may lack entries that the subscriber knows */
-		return ERR_BUSY;
-	if (q->op != KV_FEED_NOTICES && r->ring &&
-	    kv__watches_are_full(c, r->ring->call_count, r->ring->tenant_call_count))
 		return ERR_BUSY;
 	return 0;
 }
@@ -261,7 +269,7 @@ void kv__feed_call(struct kv_replica *r, const struct kv_caller *c, struct slice
 	int err = kv_feed_request_decode(body, &q);
 
 	if (!err)
-		err = refusal(r, c, &q);
+		err = refusal(r, &q);
 	if (!err && q.op != KV_FEED_NOTICES) {
 		park(r, c, &q, t);
 		return;
@@ -311,7 +319,7 @@ void kv__feed_role(struct kv_replica *r, const struct kv_time *t)
 
 static void ring_free(struct kv_replica *r)
 {
-	CHECK(r->ring->call_count == 0);
+	CHECK(!r->ring->pool.shares);
 	begin_at(r->ring, 0);
 	mem_free(r->ring);
 	r->ring = NULL;
@@ -327,7 +335,7 @@ uint64_t kv__feed_deadline(const struct kv_replica *r)
 void kv__feed_tick(struct kv_replica *r, const struct kv_time *t)
 {
 	while (r->ring && kv__feed_deadline(r) <= t->mono_ns) {
-		if (r->ring->call_count > 0)
+		if (!TAILQ_EMPTY(&r->ring->calls))
 			examine(r, TAILQ_FIRST(&r->ring->calls), true, t);
 		else
 			ring_free(r);
@@ -348,12 +356,9 @@ void kv__feed_fail(struct kv_replica *r, int err)
 {
 	struct parked *p, *next;
 
-	TAILQ_FOREACH_SAFE(p, &r->ring->calls, link, next) {
-		if (err == ERR_NOT_LEADER && p->q.op == KV_FEED_FOLLOW)
-			continue;
-		kv__reply(r, &p->caller, err, (struct slice){0});
-		end(r->ring, p);
-	}
+	TAILQ_FOREACH_SAFE(p, &r->ring->calls, link, next)
+		if (err != ERR_NOT_LEADER || p->q.op != KV_FEED_FOLLOW)
+			fail(r, p, err);
 	if (err != ERR_NOT_LEADER)
 		ring_free(r);
 }

@@ -5,6 +5,7 @@
 #include <bsd/sys/tree.h>
 #include <uthash.h>
 
+#include "kv/replica/call_pool.h"
 #include "kv/replica/replica.h"
 
 #define BAD_READS_MAX 16u
@@ -136,7 +137,7 @@ struct kv_replica {
 	TAILQ_HEAD(, watch_key) watch_due; /* to be looked at, at the end of the turn */
 	struct watch_tree watches;	   /* by time */
 	uint64_t watch_order;
-	uint32_t watch_count, tenant_watch_count;
+	struct call_pool watch_pool;
 	TAILQ_HEAD(, keeper) keepers_awaited; /* by time */
 	bool ending;
 
@@ -271,8 +272,6 @@ struct kv_keep *kv__keep_tick(struct kv_replica *r, const struct kv_time *t); /*
 uint64_t kv__keep_deadline(const struct kv_replica *r);
 
 /* ---- replica_watch.c ---- */
-/* Tenants share half of a table of waiting calls, so they cannot shut other mounts out. */
-bool kv__watches_are_full(const struct kv_caller *c, uint32_t all, uint32_t of_tenants);
 void kv__watch_count_write(struct kv_replica *r, struct slice key, struct kept **h,
 			   const struct kv_time *t);
 void kv__watch_looked(struct kv_replica *r, struct watch_key *k, struct slice body,

@@ -1,15 +1,16 @@
-/* Watches: calls that wait until a key has another version than they know. The version is looked up by
- * a read like any other (replica_read.c), one for all watches of a key, at the end of a turn; those that
- * know it already are parked until the apply side tells of a write to that key.
+/* Watches: calls that wait until a key has another version than they know. The version is looked up
+ * by a read like any other (replica_read.c), one for all watches of a key, at the end of a turn;
+ * those that know it already are parked until the apply side tells of a write to that key.
  *
  *     new ──due──► asked ──read: another version──► answered
  *                  │  ▲
- *   read: the same │  │ the key was written (the apply side has known the key since before the read)
- *                  ▼  │
- *                 parked ──the wait is over──► ERR_TIMEOUT
+ *   read: the same │  │ the key was written (the apply side has known the key since before the
+ * read) ▼  │ parked ──the wait is over──► ERR_TIMEOUT
  *
- * A watch that arrives while a read is under way takes no part in it: what that one sees may be older
- * than the call. */
+ * A watch that has no seat in the pool, or loses it, ends with ERR_BUSY instead of staying parked.
+ *
+ * A watch that arrives while a read is under way takes no part in it: what that one sees may be
+ * older than the call. */
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/err.h"
@@ -22,6 +23,7 @@
 
 struct watch {
 	struct kv_caller caller;
+	struct pool_call pooled;
 	struct watch_key *key;
 	uint64_t version, deadline_ns;
 	uint64_t due_ns, order; /* by time */
@@ -137,9 +139,7 @@ static void key_settle(struct kv_replica *r, struct watch_key *k)
 
 static void watch_remove(struct kv_replica *r, struct watch *w)
 {
-	CHECK(r->watch_count > 0);
-	r->watch_count--;
-	r->tenant_watch_count -= w->caller.tenant;
+	call_pool_leave(&r->watch_pool, &w->pooled);
 	RB_REMOVE(watch_tree, &r->watches, w);
 	TAILQ_REMOVE(&w->key->watches, w, link);
 	mem_free(w);
@@ -171,11 +171,21 @@ static void watch_answer(struct kv_replica *r, struct watch *w, uint64_t version
 	buf_release(&body);
 }
 
-static void watch_expire(struct kv_replica *r, struct watch *w, const struct kv_time *t)
+/* @w ends without news, and a keeper stays one for a while. */
+static void watch_expire(struct kv_replica *r, struct watch *w, bool is_loser,
+			 const struct kv_time *t)
 {
 	if (w->keeps)
 		kv__keep_leaves(r, &w->key->keep, w->caller.conn, t);
-	watch_fail(r, w, ERR_TIMEOUT);
+	watch_fail(r, w, is_loser || w->deadline_ns > t->mono_ns ? ERR_BUSY : ERR_TIMEOUT);
+}
+
+static void watch_end(struct kv_replica *r, struct watch *w, bool is_loser, const struct kv_time *t)
+{
+	struct watch_key *k = w->key;
+
+	watch_expire(r, w, is_loser, t);
+	key_settle(r, k);
 }
 
 /* It was looked at: from now on its own deadline counts. */
@@ -183,8 +193,8 @@ static void watch_park(struct kv_replica *r, struct watch *w, const struct kv_ti
 {
 	if (w->keeps)
 		kv__keep_is_current(r, &w->key->keep, w->caller.conn, t);
-	if (w->deadline_ns <= t->mono_ns) {
-		watch_expire(r, w, t);
+	if (w->deadline_ns <= t->mono_ns || !w->pooled.is_seated) {
+		watch_expire(r, w, false, t);
 		return;
 	}
 	if (w->due_ns == w->deadline_ns)
@@ -210,33 +220,35 @@ static int watch_add(struct kv_replica *r, const struct kv_caller *c,
 		     const struct kv_watch_request *q, const struct kv_time *t)
 {
 	uint64_t wait = q->wait_ns < KV_WATCH_NS_MAX ? q->wait_ns : KV_WATCH_NS_MAX;
-	bool keeps = c->type == KV_KEEP;
+	struct pool_call *loser = call_pool_loser(&r->watch_pool, c);
 	struct watch *w = mem_try_alloc(sizeof(*w));
-	struct watch_key *k;
-	int err = w ? key_get(r, q->key, &k) : ERR_NOMEM;
+	int err;
 
+	if (!w)
+		return ERR_NOMEM;
+	if (loser)
+		watch_end(r, container_of(loser, struct watch, pooled), true, t);
+	*w = (struct watch){.caller = *c, .version = q->version, .keeps = c->type == KV_KEEP};
+	if (!call_pool_enter(&r->watch_pool, c, &w->pooled)) {
+		mem_free(w);
+		return ERR_BUSY;
+	}
+	err = key_get(r, q->key, &w->key);
 	if (err) {
+		call_pool_leave(&r->watch_pool, &w->pooled);
 		mem_free(w);
 		return err;
 	}
-	forget_keeper(r, k, c->conn, keeps);
-	if (keeps)
-		kv__keep_comes(r, &k->keep, c->conn, q->version, t);
-	*w = (struct watch){.caller = *c, .key = k, .version = q->version, .keeps = keeps};
+	forget_keeper(r, w->key, c->conn, w->keeps);
+	if (w->keeps)
+		kv__keep_comes(r, &w->key->keep, c->conn, q->version, t);
 	w->deadline_ns = t->mono_ns + wait;
-	w->due_ns = t->mono_ns + (wait > LOOK_NS ? wait : LOOK_NS);
+	w->due_ns = t->mono_ns + (wait > LOOK_NS && w->pooled.is_seated ? wait : LOOK_NS);
 	w->order = ++r->watch_order;
-	TAILQ_INSERT_TAIL(&k->watches, w, link);
+	TAILQ_INSERT_TAIL(&w->key->watches, w, link);
 	RB_INSERT(watch_tree, &r->watches, w);
-	r->watch_count++;
-	r->tenant_watch_count += c->tenant;
-	key_due(r, k);
+	key_due(r, w->key);
 	return 0;
-}
-
-bool kv__watches_are_full(const struct kv_caller *c, uint32_t all, uint32_t of_tenants)
-{
-	return all >= KV_WATCHES_MAX || (c->tenant && of_tenants >= KV_WATCHES_MAX / 2);
 }
 
 void kv_replica_watch(struct kv_replica *r, const struct kv_caller *c, struct slice body,
@@ -255,8 +267,6 @@ void kv_replica_watch(struct kv_replica *r, const struct kv_caller *c, struct sl
 		err = ERR_AMNESIA;
 	else if (!err && !r->leading)
 		err = ERR_NOT_LEADER;
-	else if (!err && kv__watches_are_full(c, r->watch_count, r->tenant_watch_count))
-		err = ERR_BUSY;
 	if (!err)
 		err = watch_add(r, c, &q, t);
 	if (err)
@@ -472,12 +482,8 @@ void kv__watch_tick(struct kv_replica *r, const struct kv_time *t)
 	struct kv_keep *keep;
 	struct watch *w;
 
-	while ((w = RB_MIN(watch_tree, &r->watches)) != NULL && w->due_ns <= t->mono_ns) {
-		struct watch_key *k = w->key;
-
-		watch_expire(r, w, t);
-		key_settle(r, k);
-	}
+	while ((w = RB_MIN(watch_tree, &r->watches)) != NULL && w->due_ns <= t->mono_ns)
+		watch_end(r, w, false, t);
 	while ((keep = kv__keep_tick(r, t)) != NULL)
 		key_settle(r, container_of(keep, struct watch_key, keep));
 }
@@ -503,5 +509,5 @@ void kv__watch_fail(struct kv_replica *r, int err)
 		kv__keep_drop(r, &k->keep);
 		key_settle(r, k);
 	}
-	CHECK(r->watch_count == 0 && TAILQ_EMPTY(&r->watch_due));
+	CHECK(!r->watch_pool.shares && TAILQ_EMPTY(&r->watch_due));
 }

@@ -178,13 +178,37 @@ static int watch_within(struct kv_client *c, uint64_t ns)
 	return err;
 }
 
+/* Fills the tenants' seats with watches of the credential @number. Returns how many are left after
+ * a watch of @c. */
+static uint32_t seats_after_watch(uint32_t number, struct kv_client *c)
+{
+	struct kv_caller caller = {
+		.conn = UINT64_MAX, .type = KV_WATCH, .tenant = true, .pass = number};
+	struct kv_watch_request q = {.wait_ns = KV_WATCH_NS_MAX};
+	struct kv_replica *r = here->list[1]->replica;
+	struct kv_time now = kv__now(here);
+	struct buf b = BUF_INIT;
+	uint32_t left;
+
+	while (caller.call++ < KV_WATCHES_MAX / 2) { /* with one key, this would stall the leader */
+		fs__key_inode(&key, NUMBER(100 + caller.call % 128));
+		q.key = fs__key_slice(&key);
+		buf_reset(&b);
+		kv_watch_request_encode(&b, &q);
+		kv_replica_watch(r, &caller, buf_slice(&b), &now);
+	}
+	buf_release(&b);
+	CHECK_OK(watch_within(c, KVF_DEADLINE_NS));
+	left = r->watch_pool.seated_tenants;
+	kv_replica_forget(r, caller.conn);
+	return left;
+}
+
 static void its_watches_count_as_those_of_a_tenant(void)
 {
-	here->list[1]->replica->tenant_watch_count += KV_WATCHES_MAX / 2;
-	CHECK_ERR(watch_within(tenant, BUSY_NS), ERR_TIMEOUT);
-	CHECK_OK(watch_within(trusted, KVF_DEADLINE_NS));
-	here->list[1]->replica->tenant_watch_count -= KV_WATCHES_MAX / 2;
-	CHECK_OK(watch_within(tenant, KVF_DEADLINE_NS));
+	CHECK_U64_EQ(seats_after_watch(pass.number, tenant), KV_WATCHES_MAX / 2);
+	CHECK_U64_EQ(seats_after_watch(pass.number + 1, tenant), KV_WATCHES_MAX / 2 - 1);
+	CHECK_U64_EQ(seats_after_watch(pass.number + 1, trusted), KV_WATCHES_MAX / 2);
 }
 
 /* The tenant has never joined, so no cleaner looks for its records. */

@@ -226,6 +226,7 @@ bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_reque
 	}
 	if (!conn)
 		return true;
+	c->pass = conn->identity.pass;
 	c->tenant = conn->identity.tenant;
 	if ((conn->identity.mirror && is_live_call(c, q)) ||
 	    (conn->identity.role < KV_ROLE_MOUNT && is_notice(c, q->body))) {

@@ -661,12 +661,13 @@ static void a_closed_connection_is_forgotten(void)
 static void too_many_are_told_busy(void)
 {
 	uint32_t id = krf_elect(&f);
-	uint64_t last = 0;
+	uint64_t last = 0, beyond;
 
 	for (uint32_t i = 0; i < KV_WATCHES_MAX; i++)
 		last = watch_for(id, 3, "a", 0, 20 * NS_PER_S);
-	CHECK_ERR(answer(watch_for(id, 4, "a", 0, 20 * NS_PER_S), NULL), ERR_BUSY);
+	beyond = watch_for(id, 4, "a", 0, 20 * NS_PER_S);
 	krf_settle(&f);
+	CHECK_ERR(answer(beyond, NULL), ERR_BUSY);
 	CHECK_INT_EQ(answer(last, NULL), 1);
 	kv_replica_forget(f.members[id].replica, 3);
 	CHECK_INT_EQ(answer(watch(id, "a", 0), NULL), 1);

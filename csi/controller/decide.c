@@ -151,7 +151,7 @@ static json_t *options_for(json_t *claim, json_t *class)
 	bool writes = lists(claim, "spec.accessModes", "ReadWriteOnce") ||
 		      lists(claim, "spec.accessModes", "ReadWriteOncePod");
 
-	if (!has(class, "parameters." ENFORCE, "true") ||
+	if (has(class, "parameters." ENFORCE, "false") ||
 	    lists(claim, "spec.accessModes", "ReadWriteMany"))
 		return options;
 	options = options ? options : json_array();

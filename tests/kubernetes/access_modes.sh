@@ -1,5 +1,5 @@
 #!/bin/bash
-# The chart's class enforces the access modes of its claims, and the manifest's class does not.
+# The classes of the chart and of the manifest enforce the access modes of their claims, unless they opt out.
 # shellcheck source=tests/kubernetes/kube_lib.sh
 . "$(dirname "$0")/kube_lib.sh"
 
@@ -14,22 +14,36 @@ seconds_to_start() {
 }
 has_logged() { kubectl logs "$1" | grep "$2"; }
 
+add_class() { # add_class NAME VALUE: the chart's class, under another name
+	helm template packaging/helm/paxfs --show-only templates/classes.yaml \
+		--set "image=$IMAGE,classes.paxfs.$2" | sed "s/name: paxfs\>/name: $1/" | kubectl apply -f -
+}
+
 test_start() {
 	clear_all
-	helm template packaging/helm/paxfs --show-only templates/classes.yaml \
-		--set "image=$IMAGE,classes.paxfs.mountOptions={idmap}" | sed 's/name: paxfs\>/name: enforcing/' | kubectl apply -f -
+	add_class enforcing 'mountOptions={idmap}'
+	add_class lax parameters.enforceAccessModes=false
 	claim once 1Gi enforcing ReadWriteOnce
 }
 
 test_other_claims_are_shared() {
 	local name
-	claim plain 1Gi paxfs ReadWriteOnce
+	claim plain 1Gi lax ReadWriteOnce
 	claim many 1Gi enforcing ReadWriteOnce,ReadWriteMany
 	claim readers 1Gi enforcing ReadOnlyMany
 	for name in {plain,many,readers}-node{1,2}; do pod "$name" "${name#*-}" "${name%-*}"; done
 	started {plain,many,readers}-node{1,2}
 	for name in {plain,many}-node{1,2}; do within "$name" 'touch file'; done
 	for name in readers-node{1,2}; do fails Read-only within "$name" 'touch file'; done
+	delete_pods --all
+}
+
+test_the_class_of_the_manifest_enforces() {
+	claim default 1Gi paxfs ReadWriteOnce
+	pod owner node1 default
+	started owner
+	pod rival node2 default
+	is_kept_back rival 'in exclusive use by node1'
 	delete_pods --all
 }
 
@@ -73,6 +87,6 @@ test_only_a_new_pod_gets_the_claim_back() {
 
 test_end() {
 	clear_all
-	kubectl delete storageclass enforcing
+	kubectl delete storageclass enforcing lax
 }
 run_tests

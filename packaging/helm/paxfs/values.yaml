@@ -39,7 +39,7 @@ controller:
   resources: {requests: {cpu: 10m, memory: 64Mi}}
 
 # StorageClasses by name. Each may have annotations, mountOptions, parameters and a reclaimPolicy.
-# A new class gets the parameter below, unless you set it to "false", or to "" for none.
+# A new class gets the parameter below, unless you set it to "false". With "" it gets none, which acts as "true".
 classes:
   paxfs:
     reclaimPolicy: Delete

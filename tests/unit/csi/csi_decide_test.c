@@ -172,7 +172,7 @@ static void a_directory_is_made_once(void)
 {
 	begin_provisioned();
 	CHECK_STR_EQ(kube_text(volume, "spec.csi.volumeHandle"), PATH);
-	CHECK_INT_EQ(json_array_size(kube_member(volume, "spec.mountOptions")), 1);
+	CHECK_INT_EQ(json_array_size(kube_member(volume, "spec.mountOptions")), 2);
 	CHECK_INT_EQ(decide_claim(&config, &all, claim, &why), DECIDE_NOTHING);
 	CHECK_INT_EQ(then(PHASE("Bound")), DECIDE_CREATE);
 	CHECK_INT_EQ(then(PHASE("Released")), DECIDE_DELETE);
@@ -237,7 +237,8 @@ static const char *added_option(const char *enforces, const char *modes)
 
 	begin_pending();
 	msg_set(&patch, 0, "{'c': {'parameters': {'enforceAccessModes': '%s'}}}", enforces);
-	change(all.classes, patch.text);
+	if (*enforces)
+		change(all.classes, patch.text);
 	msg_set(&patch, 0, SPEC("'accessModes': [%s]"), modes);
 	if (decide_claim(&config, &all, change(claim, patch.text), &why) != DECIDE_PROVISION)
 		return "refused";
@@ -255,6 +256,9 @@ static void access_modes_become_options(void)
 	CHECK_STR_EQ(added_option("true", "'ReadOnlyMany', 'ReadWriteOnce'"), "exclusive");
 	CHECK_STR_EQ(added_option("true", "'ReadOnlyMany'"), "ro");
 	CHECK_STR_EQ(added_option("true", "'ReadWriteOnce', 'ReadWriteMany'"), "");
+	CHECK_STR_EQ(added_option("", "'ReadWriteOnce'"), "exclusive");
+	CHECK_STR_EQ(added_option("", "'ReadOnlyMany'"), "ro");
+	CHECK_STR_EQ(added_option("", "'ReadWriteMany'"), "");
 	CHECK_STR_EQ(added_option("false", "'ReadWriteOnce'"), "");
 	CHECK_STR_EQ(added_option("yes", "'ReadWriteOnce'"), "refused");
 }

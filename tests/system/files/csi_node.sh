@@ -2,6 +2,8 @@
 # The node service of the Kubernetes driver against a closed store, without Kubernetes.
 # shellcheck source=tests/system/lib/csi_lib.sh
 . "$(dirname "$0")/../lib/csi_lib.sh"
+# shellcheck source=tests/system/lib/page_lib.sh
+. "$(dirname "$0")/../lib/page_lib.sh"
 
 twice() { "$@" && "$@"; }
 mounts_are() { [ "$(grep -c " $K/" /proc/self/mounts)" = "$1" ] || die "not $1 mounts: $(grep " $K/" /proc/self/mounts)"; }
@@ -283,6 +285,32 @@ test_each_fs_group_can_write_to_a_new_sub_path() {
 	as_user 2001 touch "$K/pods/2001/f"
 	gives 660 stat -c %a "$MNT/inherits/f"
 	release inherits /inherits 2000 2001
+}
+
+# shellcheck disable=SC2016 # expanded by the other shell
+make_private() { as_user "$1" sh -c 'umask 077; mkdir "$1/d"; touch "$1/d/f" "$1/f"' - "$2"; } # make_private GROUP DIRECTORY
+test_the_umask_counts_beside_a_second_fs_group() {
+	local group
+	mkdir "$MNT/masks" "$MNT"/chosen{,/plain}
+	for group in 2000 2001 2002; do FS_GROUP=$group publish masks /masks $group; done
+	make_sub_path "$K/pods/2001/sub"
+	make_private 2001 "$K/pods/2001/sub"
+	make_private 2002 "$K/pods/2002"
+	gives '2700;600;600;2700;600;600' stat -c %a "$MNT"/masks{,/sub}/{d,d/f,f}
+	exits 1 denied setpriv --reuid 65535 --regid 65535 --clear-groups cat "$K/pods/2000/sub/f"
+	setpriv --reuid 65535 --regid 65535 --clear-groups ls "$K/pods/2000/sub" # the mark denies nothing
+	release masks /masks 2000 2001 2002
+	setfacl -d -m g:2001:rwx,m::rx "$MNT/chosen" # by an admin, or by the driver of 0.7.0
+	for group in 2000 2001; do FS_GROUP=$group publish chosen /chosen $group; done
+	make_private 2001 "$K/pods/2001"
+	gives '2755;644' stat -c %a "$MNT"/chosen/d{,/f}
+	install -d -o 1000 "$MNT/chosen/a b\\c"
+	page_code connect/kubernetes 'Several groups in one volume' | sed "s|/srv/volume|$MNT/chosen|" | bash -eo pipefail
+	make_private 2001 "$K/pods/2001/d"
+	make_private 2001 "$K/pods/2001/a b\\c"
+	gives '600;600' stat -c %a "$MNT"/chosen/{d/d/f,a*/f}
+	gives '' getfacl -sd "$MNT/chosen/plain"
+	release chosen /chosen 2000 2001
 }
 
 test_a_full_volume_keeps_no_pod_back() {

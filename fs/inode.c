@@ -101,6 +101,7 @@ void fs__attr(const struct fs *fs, fs_ino ino, const struct fs_inode *rec, struc
 		.data_id = rec->data_id,
 		.data_version = rec->data_version,
 		.parent = rec->type == FS_T_DIR ? rec->parent : 0,
+		.has_acl = rec->xattrs & FS_HAS_ACCESS_ACL,
 	};
 	if (fs->stats.pending_files > 0)
 		fs__pending_show(fs, a);

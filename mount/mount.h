@@ -32,6 +32,7 @@ struct mount_options {
 	bool no_lease;
 	bool no_spread, spread_all; /* as in struct fs_options */
 	bool exported; /* by an NFS or SMB server: shows only published snapshots, by their time */
+	bool mode_only; /* for a server that ignores ACLs: a file with one is its owner's alone */
 	uint32_t lease_cache_mib;	     /* memory for names and attributes under leases */
 	uint64_t entry_timeout_ns, attr_timeout_ns; /* the kernel keeps them so long, true or not */
 	bool observer; /* read-only, and the store lets it write no record */

@@ -276,7 +276,7 @@ extern const struct fuse_lowlevel_ops mount__ops;
  * fiber. */
 struct fs *mount__fs_of(fuse_req_t req);
 struct fs *mount__fs(fuse_req_t req); /* the same file system, and nothing else */
-void mount__stat_of(const struct fs_attr *a, struct stat *st);
+void mount__stat_of(const struct mount *mt, const struct fs_attr *a, struct stat *st);
 void mount__reply_entry_once(fuse_req_t req, const struct fs_attr *a); /* without timeouts */
 unsigned mount__open_flags(int flags); /* FS_O_* */
 void mount__reply_err(fuse_req_t req, int err); /* a code of base/err.h */

@@ -100,7 +100,7 @@ static void reply_attr(fuse_req_t req, const struct fs_attr *a)
 {
 	struct stat st;
 
-	mount__stat_of(a, &st);
+	mount__stat_of(fuse_req_userdata(req), a, &st);
 	(void)mount__attrs_timeout_ns(fuse_req_userdata(req), a);
 	fuse_reply_attr(req, &st, 0);
 }

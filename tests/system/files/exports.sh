@@ -51,6 +51,7 @@ test_start() {
 	mount --bind /run/passwd /etc/passwd
 	ip address add $GATEWAY/32 dev lo
 	store_up 1 2
+	ask volume create team --quota 64M
 	mkdir -p "$TEAM/docs" "$TEAM/many"
 	echo old | tee "$TEAM"/{hello,report,secret} >"$TEAM/docs/plan"
 	chown 4711:4711 "$TEAM"
@@ -106,14 +107,54 @@ test_nfs_3() {
 	VERSION=3 serves_nfs 3M
 }
 
-is_freed() { (($(df -k --output=used "$1" | tail -n 1) < 1024)); }
+# Users of a client must not get more than they would get on a mount.
+test_nfs_keeps_the_rights_of_files() {
+	local name
+	mkdir "$TEAM/closed"
+	echo private | tee "$TEAM"/{denied,masked,closed/file} >"$TEAM/own"
+	setfacl -m u:4711:- "$TEAM"/{denied,closed}
+	chown :4711 "$TEAM/masked"
+	setfacl -m g::-,o::-,u:9:r "$TEAM/masked"
+	chown 4711 "$TEAM/own"
+	setfacl -m g::-,o::-,u:9:r "$TEAM/own"
+	for VERSION in 3 4; do
+		until_true 120 nfs_cat hello
+		for name in denied masked closed/file; do never nfs_cat $name; done
+		gives private nfs_cat own
+		never nfs-cat "$(url /secret | sed s/4711/0/g)"
+		echo public >"$TEAM/later$VERSION"
+		gives public nfs_cat "later$VERSION"
+		setfacl -m u:4711:- "$TEAM/later$VERSION"
+		never nfs_cat "later$VERSION"
+	done
+	gives '644;640' stat -c %a "$TEAM"/{denied,masked}
+}
+test_a_user_cannot_claim_another_id() {
+	for VERSION in 3 4; do
+		gives private nfs_cat own
+		never setpriv --reuid 5 --regid 5 --clear-groups timeout 120 nfs-cat "$(url /own)"
+	done
+}
+read_forged() { # read_forged PATH: by a handle of the share that has got this file's number
+	{
+		"$PROG/byhandle" take "$1" | head -c 16
+		"$PROG/byhandle" take /srv/team/report | tail -c +17
+	} >"$T/handle"
+	"$PROG/byhandle" read /srv/team cat <"$T/handle"
+}
+test_a_handle_does_not_leave_the_share() {
+	echo outside >"$MNT/outside"
+	gives old read_forged "$TEAM/hello"
+	exits 1 Stale read_forged "$MNT/outside"
+}
+
+is_freed() { (($(df -k --output=used "$TEAM" | tail -n 1) < 16384)); }
 test_ganesha_frees_a_deleted_file() {
-	ask volume create team/volume --quota 16M
-	cp "$T/big" "$TEAM/volume"
-	nfs_cat volume/big | cmp - "$T/big"
-	until_true 30 never is_freed "$TEAM/volume"
-	rm "$TEAM/volume/big"
-	until_true 60 is_freed "$TEAM/volume"
+	head -c 20M /dev/urandom | tee "$TEAM/large" >"$T/large" # more than all other files
+	nfs_cat large | cmp - "$T/large"
+	until_true 30 never is_freed
+	rm "$TEAM/large"
+	until_true 60 is_freed
 }
 
 # The client waits at a full pipe, with the handle that it has.

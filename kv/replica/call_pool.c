@@ -31,8 +31,7 @@ static bool is_full(const struct call_pool *p, const struct kv_caller *c)
 	return p->seated >= KV_WATCHES_MAX || tenants_are_full(p, c);
 }
 
-/* The loser keeps at least as many seats as the winner then has, so it cannot take that seat back.
- */
+/* The loser keeps at least as many seats as the winner then has, so it cannot take that seat back. */
 struct pool_call *call_pool_loser(const struct call_pool *p, const struct kv_caller *c)
 {
 	const struct pool_share *own, *most = NULL;

@@ -1,16 +1,17 @@
-/* Watches: calls that wait until a key has another version than they know. The version is looked up
- * by a read like any other (replica_read.c), one for all watches of a key, at the end of a turn;
- * those that know it already are parked until the apply side tells of a write to that key.
+/* Watches: calls that wait until a key has another version than they know. The version is looked up by
+ * a read like any other (replica_read.c), one for all watches of a key, at the end of a turn; those that
+ * know it already are parked until the apply side tells of a write to that key.
  *
  *     new ──due──► asked ──read: another version──► answered
  *                  │  ▲
- *   read: the same │  │ the key was written (the apply side has known the key since before the
- * read) ▼  │ parked ──the wait is over──► ERR_TIMEOUT
+ *   read: the same │  │ the key was written (the apply side has known the key since before the read)
+ *                  ▼  │
+ *                 parked ──the wait is over──► ERR_TIMEOUT
  *
  * A watch that has no seat in the pool, or loses it, ends with ERR_BUSY instead of staying parked.
  *
- * A watch that arrives while a read is under way takes no part in it: what that one sees may be
- * older than the call. */
+ * A watch that arrives while a read is under way takes no part in it: what that one sees may be older
+ * than the call. */
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/err.h"

@@ -132,6 +132,9 @@ static inline uint64_t fs__blocks_end(uint64_t size)
 #define FS_F_NAME_HASH	  ((struct txn_field){.offset = 104, .width = 8})
 #define FS_F_CUT_VERSION  ((struct txn_field){.offset = 112, .width = 8})
 #define FS_F_ATIME_SET	  ((struct txn_field){.offset = 120, .width = 8})
+/* A file has no name hash. No directory's hash has this bit (lock/README.md, "Shared memory"). */
+#define FS_F_SHARED_MEMORY ((struct txn_field){.offset = 104, .width = 1})
+#define FS_SHARED_MEMORY   1u
 
 /* Byte 2 of the record. The first one stays when the last attribute goes; the others are exact. */
 enum fs_has {

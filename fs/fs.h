@@ -134,6 +134,9 @@ struct fs_options {
 	/* The attributes of @ino change in memory: under a claim, or by a read. Must not block; may
 	 * be NULL. */
 	void (*changed)(void *ctx, fs_ino ino);
+	/* A lock of @ino waits or is refused, because the file is shared memory of @session. With
+	 * @session 0, a wait has failed because that mount died. Must not block; may be NULL. */
+	void (*shut_out)(void *ctx, fs_ino ino, uint64_t session);
 	void *session_ctx;	   /* of all these */
 	void (*volume_lost)(const char *path); /* a restore leaves a plain directory; may be NULL */
 	uint64_t read_ahead_bytes; /* memory for read-ahead, of all files together; 0: none */
@@ -148,6 +151,7 @@ struct fs_options {
 	bool spread_all; /* without no_spread: each new regular file gets a place of its own */
 	bool keep_found; /* an inode stays usable for a moment after a lookup, even without a name */
 	bool keep_locks; /* decide alone about locks of inodes that no other mount locks */
+	bool shared_maps; /* its locks are exempt from the rule for shared memory (lock/README.md) */
 	bool cache_close; /* changes of open files gather here: see "pending changes" below */
 	bool cache_fsync; /* changes return from memory, under claims (claim/README.md) */
 	uint64_t flush_wait_ns; /* a call waits so long for a flush, then ERR_TIMEOUT; 0: no limit */
@@ -338,6 +342,8 @@ struct fs_extent {
 	uint32_t at, len; /* bytes within the data of a write */
 };
 
+#define FS_FOLLOWER_STEP (1ull << 32) /* of the data version */
+
 struct fs_write_how {
 	bool append;
 	bool continues; /* an append: other mounts' appends wait a while for this mount's next one */
@@ -349,6 +355,7 @@ struct fs_write_how {
 	const struct fs_extent *extents; /* only these parts of the data are written; NULL: all */
 	uint32_t extent_count;
 	uint64_t if_version; /* ERR_CONDITION unless the file has this data version; 0: any */
+	bool follows; /* only the low half of `if_version` counts, and the high half rises */
 	bool through;  /* it must not stay pending: O_SYNC, O_DSYNC, O_DIRECT */
 	bool *pending; /* set to true if it stays pending; may be NULL */
 };

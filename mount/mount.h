@@ -11,6 +11,7 @@ struct mount_options {
 	bool read_only, allow_other, default_permissions, suid, dev, exec;
 	bool noatime, strictatime;
 	bool local_locks; /* flock and fcntl locks between the processes of this mount alone */
+	bool shared_maps; /* several mounts may lock a file that serves as shared memory */
 	bool file_fence;  /* a lost lock fences only its file, and no process */
 	bool cache_close; /* changes of open files gather in the mount */
 	bool cache_fsync; /* changes return from memory, and the kernel keeps attributes */

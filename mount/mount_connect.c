@@ -105,6 +105,13 @@ static int open_fs(struct mount *mt, struct fs_options *o, bool session)
 	return 0;
 }
 
+static void inherit_exclusive(struct mount *mt)
+{
+	fs_exclusive_inherit(mt->fs, &(struct fs_exclusive){.dir = mt->state->head->top,
+							    .token = mt->state->head->exclusive_token,
+							    .lost = exclusive_lost});
+}
+
 int mount__connect(struct mount *mt, bool session)
 {
 	char host[64] = "?";
@@ -126,6 +133,8 @@ int mount__connect(struct mount *mt, bool session)
 			       .releasing = releasing,
 			       .dropped = mount__dropped,
 			       .changed = mount__attrs_expire,
+			       .shut_out = mount__shut_out,
+			       .shared_maps = mt->cfg->options->shared_maps,
 			       .trail = &mt->state->head->trail,
 			       .session_ctx = mt,
 			       .cache_close = mt->cfg->options->cache_close,
@@ -172,9 +181,7 @@ int mount__connect(struct mount *mt, bool session)
 	if (err)
 		return err;
 	fs_pins_enable(mt->fs, mount__pinned);
-	fs_exclusive_inherit(mt->fs, &(struct fs_exclusive){.dir = mt->state->head->top,
-							    .token = mt->state->head->exclusive_token,
-							    .lost = exclusive_lost});
+	inherit_exclusive(mt);
 	return 0;
 }
 

@@ -433,6 +433,7 @@ void mount__op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, 
 void mount__locks_flush(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_info *fi, int answer);
 void mount__locks_release(fuse_req_t req, fuse_ino_t ino, const struct fuse_file_info *fi);
 void mount__locks_drop(struct mount *mt, const struct fs *fs); /* before a view is freed */
+void mount__shut_out(void *mount, fs_ino ino, uint64_t session); /* as in struct fs_options */
 void mount__locks_free(struct mount *mt);
 
 /* ---- mount_inval.c ---- */

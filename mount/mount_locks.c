@@ -7,6 +7,7 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -14,11 +15,13 @@
 #include <uthash.h>
 
 #include "base/err.h"
+#include "base/logger.h"
 #include "base/mem.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_takeover.h"
+#include "mount/mount_calls.h"
 #include "mount/mount_threads.h"
 #include "mount/views/mount_views.h"
 
@@ -168,6 +171,28 @@ again:
 }
 
 /* ---- taking ---- */
+
+void mount__shut_out(void *mount, fs_ino ino, uint64_t session)
+{
+	struct mount *mt = mount;
+	char path[TRACE_PATH_SIZE];
+
+	busy_path(&mt->calls->busy, ino, NULL, path);
+	if (session == 0)
+		log_error(
+			"a wait for a lock of " LOG_NAME
+			" fails: the file is shared memory, and the "
+			"mount that used it has died. Start the program again, so that it recovers",
+			path);
+	else
+		log_warn("locks of " LOG_NAME
+			 " wait or fail: the file is shared memory, and the mount "
+			 "of session %" PRIu64
+			 " has locks on it (see `paxfs locks`). Run its programs "
+			 "on one mount. If locks guard every access, use -o sharedmaps on all "
+			 "mounts",
+			 path, session);
+}
 
 static void lock_interrupted(fuse_req_t req, void *wait)
 {

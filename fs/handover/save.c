@@ -149,10 +149,12 @@ static void save_jobs(const struct fs_reap_jobs *jobs, struct buf *out)
 
 static void save_locks(const struct lock_node *n, struct buf *out)
 {
+	struct lock_table t = n->mine;
 	struct buf mine = BUF_INIT;
 
-	if (!lock_table_empty(&n->mine))
-		lock_table_encode(&mine, &n->mine);
+	t.flags = n->memory.stores; /* `mine` has no flags, and older versions ignore them */
+	if (!lock_table_empty(&t))
+		lock_table_encode(&mine, &t);
 	buf_must(&mine);
 	put_item(out, (struct saved_item){SAVED_LOCKS, n->ino, n->delegated, n->table.tag,
 					  buf_slice(&mine)});

@@ -227,6 +227,8 @@ static void take_locks(struct fs *fs, const struct saved_item *it)
 	lock_table_release(&n->mine);
 	err = decode_locks(it, &n->mine);
 	CHECK(err == 0);
+	n->memory.stores = n->mine.flags <= LOCK_STORES_OUTSIDE ? n->mine.flags : LOCK_STORES_NONE;
+	n->mine.flags = 0;
 	n->table.tag = it->b;
 	n->news = true;
 	hold__note_locks(fs, true);

@@ -35,6 +35,7 @@ static int add_delegation(struct fs *fs, struct lock_table *t)
 			      .mode = FS_LOCK_EXCLUSIVE,
 			      .end = UINT64_MAX,
 			      .session = fs->locks->session,
+			      .ticket = lock__exemption(fs),
 			      .since_ns = env_wall_ns(fs->b.env)};
 
 	return lock_table_set(t, &all);

@@ -14,14 +14,16 @@ static bool is_same_wait(const struct fs_lock *a, const struct fs_lock *b)
 	return a->session == b->session && a->ticket == b->ticket;
 }
 
-/* Only waiters of this version count, because older ones ring no bell when they leave. */
+/* Only waiters of this version count, because older ones ring no bell when they leave. In shared
+ * memory, another mount's waiters may have to let this one pass. */
 static bool is_far(const struct lock_table *t, const struct fs_lock *w)
 {
 	const struct fs_lock *l = t->waiters.v, *end = l ? l + t->waiters.count : NULL;
 	uint32_t ahead = 0;
 
 	for (; l < end && ahead < NEAR_WAITERS && !is_same_wait(l, w); l++)
-		ahead += l->notice >= LOCK_NEAR && fs__lock_conflict(l, w);
+		ahead += l->notice >= LOCK_NEAR && fs__lock_conflict(l, w) &&
+			 (l->session == w->session || !(t->flags & LOCK_ONE_MOUNT));
 	return ahead == NEAR_WAITERS;
 }
 

@@ -17,7 +17,9 @@ static struct fs_lock entries[FS_LOCKS_MAX];
 
 static void put_locks(struct fsx_mount *m, fs_ino ino, uint32_t held, uint32_t waiting)
 {
-	struct lock_table t = {1, {entries, .count = held}, {entries + held, .count = waiting}};
+	struct lock_table t = {.tag = 1,
+			       .held = {entries, .count = held},
+			       .waiters = {entries + held, .count = waiting}};
 	struct buf value = BUF_INIT;
 	struct fs_key k;
 

@@ -613,6 +613,7 @@ int fs__unmarked_gap(struct fs *fs, fs_ino ino, struct fs_inode *rec, bool *gap)
 int fs__zero(struct fs_file *f, uint64_t epoch, unsigned mode, uint64_t offset, uint64_t end,
 	     const struct fs_writer *w);
 void fs__add_write_times(struct fs_op *op, fs_ino ino);
+void fs__add_write_step(struct fs_op *op, fs_ino ino, uint64_t step); /* of the data version, not 1 */
 /* Changes the size, in a call that began in @epoch, and with it what @also adds to the last
  * transaction (may be NULL). */
 typedef void fs_also_fn(struct fs_op *op, void *ctx);

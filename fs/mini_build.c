@@ -49,15 +49,20 @@ void fs__touch_ctime(struct fs_op *op, fs_ino ino)
 	txn_touch(&op->m, fs__key_slice(&k), FS_F_CTIME);
 }
 
-void fs__add_write_times(struct fs_op *op, fs_ino ino)
+void fs__add_write_step(struct fs_op *op, fs_ino ino, uint64_t step)
 {
 	struct fs_key k;
 
 	fs__key_inode(&k, ino);
 	txn_touch(&op->m, fs__key_slice(&k), FS_F_MTIME);
 	txn_touch(&op->m, fs__key_slice(&k), FS_F_CTIME);
-	txn_add(&op->m, fs__key_slice(&k), FS_F_DATA_VERSION, 1, false);
+	txn_add(&op->m, fs__key_slice(&k), FS_F_DATA_VERSION, (int64_t)step, false);
 	op->written = ino;
+}
+
+void fs__add_write_times(struct fs_op *op, fs_ino ino)
+{
+	fs__add_write_step(op, ino, 1);
 }
 
 void fs__add_holes(struct fs_op *op, fs_ino ino)

@@ -115,7 +115,7 @@ bool fs__add_setid_kill(struct fs_op *op, fs_ino ino, const struct fs_inode *rec
 
 /* What a write does to the record, apart from its times; and what it relied on. */
 struct effect {
-	uint64_t data_id, cut_version, perm_version, looks;
+	uint64_t data_id, cut_version, perm_version, looks, step;
 	uint8_t xattrs;
 	uint64_t end;
 	uint64_t turn; /* that it ends; 0: none */
@@ -128,6 +128,7 @@ static struct effect effect_of(const struct fs_node *n, uint64_t end)
 {
 	return (struct effect){.data_id = n->seen.data_id,
 			       .cut_version = n->seen.cut_version,
+			       .step = 1,
 			       .perm_version = n->seen.perm_version,
 			       .xattrs = n->seen.xattrs,
 			       .looks = n->looks,
@@ -157,7 +158,7 @@ static void written(struct fs *fs, struct fs_node *n, const struct effect *x, ui
 	if (x->kept)
 		rec.atime_set = x->kept;
 	rec.holes = rec.holes || x->gap;
-	rec.data_version += n->looks == x->looks;
+	rec.data_version += n->looks == x->looks ? x->step : 0;
 	if (!x->keeps_capability && rec.xattrs == x->xattrs)
 		rec.xattrs &= (uint8_t)~FS_HAS_CAPABILITY;
 	(void)fs__touched(&rec.mtime_ns, stamp);
@@ -192,6 +193,21 @@ static int exec_write(struct fs_op *op, bool within)
 	return is_full ? fs__op_exec(op) : fs__exec_overwrite(op);
 }
 
+static struct txn_field version_field(const struct fs_write_how *how)
+{
+	struct txn_field f = FS_F_DATA_VERSION;
+
+	f.width = how->follows ? sizeof(uint32_t) : f.width;
+	return f;
+}
+
+static bool has_other_version(const struct fs_inode *rec, const struct fs_write_how *how)
+{
+	uint64_t difference = how->if_version ? how->if_version - rec->data_version : 0;
+
+	return (how->follows ? difference % FS_FOLLOWER_STEP : difference) != 0;
+}
+
 static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struct slice data,
 		     const struct fs_write_how *how)
 {
@@ -212,7 +228,9 @@ static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 	else if (how->append || how->if_at_end)
 		fs__if_inode_u64(op, n->ino, FS_F_SIZE, offset);
 	if (how->if_version)
-		fs__if_inode_u64(op, n->ino, FS_F_DATA_VERSION, how->if_version);
+		fs__if_inode_u64(op, n->ino, version_field(how), how->if_version);
+	if (how->follows)
+		x.step = FS_FOLLOWER_STEP;
 	/* The first mutation's group coordinates. Any other group would log the blocks, too. */
 	if (how->sparse)
 		x.gap = add_sparse(op, n, offset, data);
@@ -231,7 +249,7 @@ static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 		x.kept = fs__turn_keep(op, n);
 	mark_stripes(op, n, offset, data.len);
 	txn_max(&op->m, fs__key_slice(&k), FS_F_SIZE, x.end);
-	fs__add_write_times(op, n->ino);
+	fs__add_write_step(op, n->ino, x.step);
 	err = exec_write(op, x.end <= n->seen.size);
 	if (!err)
 		written(op->fs, n, &x, op->r.stamp);
@@ -240,7 +258,7 @@ static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 	err = fs__op_current_inode(op, n->ino, &rec); /* into n->seen, too */
 	if (err)
 		return err == ERR_NOT_FOUND ? ERR_STALE : err;
-	return how->if_version && how->if_version != rec.data_version ? ERR_CONDITION : ERR_ABORTED;
+	return has_other_version(&rec, how) ? ERR_CONDITION : ERR_ABORTED;
 }
 
 /* What of @data lies before the end, if it has to; nothing: as long as the file is so short. */

@@ -70,7 +70,7 @@ struct picture_facts picture_facts_of(const struct fs_inode *rec)
 
 	hash = splitmix64(&hash) ^ rec->perm_version;
 	hash = splitmix64(&hash) ^ rec->perm;
-	return (struct picture_facts){rec->ctime_ns, (uint32_t)rec->data_version,
+	return (struct picture_facts){rec->ctime_ns, picture_version_of(rec->data_version),
 				      (uint32_t)splitmix64(&mtime) | 1, (uint32_t)splitmix64(&hash),
 				      rec->nlink};
 }

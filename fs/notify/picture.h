@@ -22,11 +22,17 @@ RB_HEAD(picture_names, picture_name);
 
 struct picture_facts {
 	int64_t ctime_ns;
-	uint32_t data_version; /* its low bits */
+	uint32_t data_version; /* by picture_version_of */
 	uint32_t mtime;	       /* a hash; 0: unknown */
 	uint32_t rights; /* a hash of mode, owners and ACL */
 	uint32_t nlink;	 /* 0: only the ctime is known */
 };
+
+/* Rises by one with each change, also with FS_FOLLOWER_STEP. */
+static inline uint32_t picture_version_of(uint64_t data_version)
+{
+	return (uint32_t)(data_version + data_version / FS_FOLLOWER_STEP);
+}
 
 struct picture_inode {
 	RB_ENTRY(picture_inode) node;

@@ -140,7 +140,7 @@ static int read_again_if_older(struct fs_tracker *t, const struct picture_inode 
 			       struct fs_inode *rec)
 {
 	if (rec->ctime_ns >= inode->facts.ctime_ns &&
-	    (uint32_t)rec->data_version >= inode->facts.data_version)
+	    picture_version_of(rec->data_version) >= inode->facts.data_version)
 		return 0;
 	return tracker__read_inodes(t, &inode->ino, 1, true, rec);
 }

@@ -123,7 +123,7 @@ static void note_inode(struct fs_tracker *t, struct picture_inode *inode, const 
 	else if (facts->ctime_ns == 0 && inode->type == FS_T_DIR)
 		tracker__moved_in(t, inode, stamp);
 	if (u->kind == TXN_ADD && u->field.offset == FS_F_DATA_VERSION.offset && facts->data_version)
-		facts->data_version += (uint32_t)u->number;
+		facts->data_version += picture_version_of(u->number);
 	if (u->kind != TXN_PUT)
 		facts->mtime = 0;
 	if (u->kind == TXN_SET || (u->kind == TXN_ADD && u->field.offset == FS_F_NLINK.offset &&

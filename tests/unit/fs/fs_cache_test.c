@@ -168,6 +168,26 @@ FSC_CASE(a_write_for_one_version_misses_no_change)
 	end(m);
 }
 
+FSC_CASE(only_followers_pass_each_other)
+{
+	struct fs_write_how how = {.within = true, .follows = true};
+
+	begin(m, 0);
+	how.if_version = fsc_attr(m, fs_file_ino(w.reader)).data_version;
+	CHECK_OK(fs_write_how(w.reader, 0, slice_str("b"), &how, NULL));
+	w.bytes[0] = 'b';
+	expect(0, 10);
+	CHECK_OK(fs_write_how(w.reader, 1, slice_str("c"), &how, NULL));
+	w.bytes[1] = 'c';
+	expect(0, 10);
+	CHECK_U64_EQ(fsc_attr(m, fs_file_ino(w.reader)).data_version,
+		     how.if_version + 2 * FS_FOLLOWER_STEP);
+	put(0, 1, 'a');
+	CHECK_INT_EQ(fs_write_how(w.reader, 0, slice_str("d"), &how, NULL), ERR_CONDITION);
+	expect(0, 10);
+	end(m);
+}
+
 static uint8_t held(uint64_t owner, uint64_t start, uint64_t end)
 {
 	struct fs_lock l = {.kind = FS_LOCK_POSIX, .owner = owner, .start = start, .end = end};
@@ -201,6 +221,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_rescue_empties_the_cache),
 	CHECK_TEST(extents_leave_the_other_bytes_and_the_end_alone),
 	CHECK_TEST(a_write_for_one_version_misses_no_change),
+	CHECK_TEST(only_followers_pass_each_other),
 	CHECK_TEST(an_owner_is_told_its_strongest_lock_in_a_range),
 };
 CHECK_MAIN(tests)

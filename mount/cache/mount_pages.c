@@ -24,6 +24,13 @@ static bool overlap(const struct mount_transfer *a, const struct mount_transfer 
 	return mount__ranges_overlap(a->range, b->range);
 }
 
+static bool must_wait(const struct mount_transfer *t, const struct mount_transfer *before)
+{
+	if (t->writes && before->writes && t->guarded != before->guarded)
+		return true;
+	return overlap(before, t) && (before->writes || t->writes);
+}
+
 int mount__transfer_begin(struct mount_pages *p, struct mount_transfer *t)
 {
 	const struct mount_transfer *before;
@@ -34,7 +41,7 @@ int mount__transfer_begin(struct mount_pages *p, struct mount_transfer *t)
 		fiber_cond_broadcast(&p->progress); /* the keeper stops waiting */
 	before = TAILQ_FIRST(&p->transfers);
 	while (before != t) {
-		if (!overlap(before, t) || (!before->writes && !t->writes)) {
+		if (!must_wait(t, before)) {
 			before = TAILQ_NEXT(before, link);
 			continue;
 		}

@@ -18,11 +18,13 @@ static inline bool mount__ranges_overlap(struct mount_range a, struct mount_rang
 	return a.from < b.to && b.from < a.to;
 }
 
-/* A read or write of the store. Those that overlap run in order, unless both read. */
+/* A read or write of the store. Those that overlap run in order, unless both read. So do two writes
+ * of which only one is guarded. */
 struct mount_transfer {
 	struct mount_range range;
 	bool writes;
 	bool buffered; /* the kernel has put the data into its pages already */
+	bool guarded;  /* a write-back with a condition on the data version */
 	TAILQ_ENTRY(mount_transfer) link;
 };
 
@@ -55,12 +57,18 @@ struct mount_pages {
 	struct mount_range stale; /* pages that miss a change, for the next round to drop */
 	bool flush;		  /* the next round drops all pages, to write dirty ones back */
 	bool dropping;		  /* this round drops pages that miss a change */
+	bool outdated;		  /* until then, pages may miss a change that `version` includes */
 	uint64_t asked, done;	  /* a fiber runs rounds while they differ */
 	uint64_t discards;	  /* write-backs fail until `done` has reached this */
 	int err;		  /* of the last round */
 	struct fiber *refresher;
 	_Atomic pid_t asker; /* the thread of this process that calls stat on the file; or 0 */
 	_Atomic uint64_t raise_to; /* the size that a thread is about to give the kernel; or 0 */
+
+	/* mount_write_back.c */
+	uint32_t guarded; /* transfers */
+	bool leading;	  /* one of them begins a series, and the others wait */
+	uint64_t series;  /* the data version after the last leader; or 0 */
 
 	/* mount_size.c */
 	uint64_t grows_from; /* the kernel's size before the direct write under way; or 0 */
@@ -254,6 +262,10 @@ bool mount__copies_doubt_padding(struct mount_pages *p, uint64_t size);
  * write in `unseen` covers them. Returns the number of extents. */
 uint32_t mount__copies_diff(struct mount_pages *p, uint64_t offset, struct slice data, size_t *at,
 			    struct fs_extent out[FS_EXTENTS_MAX]);
+/* Puts into @out what the page at @offset was before programs changed it to @page. @stored is the
+ * store's page, or NULL. False: that is unknown, and @out is @page. */
+bool mount__copies_base(struct mount_pages *p, uint64_t offset, struct slice page,
+			const struct slice *stored, uint8_t *out);
 /* Of a @hole that has just been punched: the part whose pages have to go. */
 struct mount_range mount__hole_stale(const struct mount_pages *p, struct mount_range hole);
 /* Zeroes the rest in the kernel's pages and in their copies. Waits, but not inside a transfer. */

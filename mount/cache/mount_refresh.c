@@ -66,6 +66,7 @@ static int look(struct mount_pages *p, struct fs_attr *a, uint64_t *size_max)
 	if (!err && a->data_version != e->version) {
 		mount__refresh_mark(p, MOUNT_WHOLE_FILE);
 		e->version = a->data_version;
+		p->outdated = true;
 	}
 	mount__transfer_end(p, &t);
 	return err;
@@ -101,7 +102,7 @@ static void drop_stale(struct mount_pages *p)
 		if (p->mappers > 0)
 			mount__refresh_drain(p);
 	}
-	p->dropping = p->inherited = false;
+	p->dropping = p->outdated = p->inherited = false;
 	mount__pages_share(p);
 }
 

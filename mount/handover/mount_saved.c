@@ -148,7 +148,7 @@ static void hash_copy(void *hashes, uint64_t node, uint64_t index, struct slice 
 	mount__hash_set(hashes, node, index, bytes);
 }
 
-/* Without its copy or hash, the write-back of a page would undo other mounts' writes. */
+/* Without its copy or hash, the write-back of a page would fail after other mounts' writes. */
 static void carry_copies(struct carrier *c, struct mount *mt, uint64_t version)
 {
 	struct mount_hashes *h = &mt->hashes;

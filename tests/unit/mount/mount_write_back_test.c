@@ -83,6 +83,31 @@ static void a_hash_follows_each_write(void)
 	CHECK_U64_EQ(diff(PAGE, &(size_t){0}), 0);
 }
 
+static bool base_is(const struct slice *stored, const uint8_t *wanted)
+{
+	uint8_t base[PAGE];
+
+	return mount__copies_base(&pages, PAGE, slice_of(kernel + PAGE, 5000 - PAGE), stored,
+				  base) &&
+	       memcmp(base, wanted, 5000 - PAGE) == 0;
+}
+
+static void the_hash_tells_whether_the_store_has_the_base(void)
+{
+	uint8_t old[PAGE] = {};
+	struct slice stored = slice_of(old, 5000 - PAGE), appended = slice_of(old, PAGE);
+
+	memset(old, 'a', sizeof(old));
+	kernel[PAGE] = 'b';
+	CHECK_TRUE(base_is(NULL, old));
+	block_cache_clear(&mt.copies);
+	CHECK_FALSE(base_is(NULL, old));
+	CHECK_TRUE(base_is(&stored, old));
+	CHECK_TRUE(base_is(&appended, old));
+	old[7] = 't';
+	CHECK_FALSE(base_is(&stored, old));
+}
+
 static void written_bytes_differ_no_more(void)
 {
 	memset(kernel + 100, 'w', 3 * PAGE - 100);
@@ -108,6 +133,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, without_a_copy_no_page_undoes_a_write_that_it_misses),
 	CHECK_TEST_WITH(setup, teardown, without_copies_only_the_changed_page_of_a_folio_differs),
 	CHECK_TEST_WITH(setup, teardown, a_hash_follows_each_write),
+	CHECK_TEST_WITH(setup, teardown, the_hash_tells_whether_the_store_has_the_base),
 	CHECK_TEST_WITH(setup, teardown, written_bytes_differ_no_more),
 	CHECK_TEST_WITH(setup, teardown, scattered_changes_come_in_several_lists),
 };

@@ -10,9 +10,9 @@
 #define MAPPED_RECENT_NS (60 * NS_PER_S)
 #define MAPPED_KEPT_NS	 (300 * NS_PER_S) /* the longest window of `health` */
 
-#define MAPPED_ADVICE                                                                                  \
-	"This is safe only if file locks guard every access. SQLite's WAL mode and LMDB corrupt "      \
-	"their data this way: run them on one mount, or use PRAGMA journal_mode=DELETE"
+#define MAPPED_ADVICE                                                                              \
+	"This is safe only if file locks guard every access. Programs without locks, such as "     \
+	"Berkeley DB, corrupt their data this way: run them on one mount"
 
 /* Do @vitals, a node's answer, list @inode for a mount other than @instance? Then sets *@session. */
 bool mapped_by_another(struct slice vitals, uint64_t instance, uint64_t inode, uint64_t *session);

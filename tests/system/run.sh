@@ -28,7 +28,7 @@ done
 
 export PROG=$BUILD/tests/system/programs
 for program in lockplay damage fdplay ackwriter coherence hugeplay renamewatch badframes histload faultproxy \
-	aioburst attrrace namerace replayrace byhandle pagerace pathswap diverge guest steady faultio.so latejobs.so wallclock.so xstate.so ../../check/histcheck; do
+	aioburst attrrace namerace replayrace byhandle pagerace pathswap diverge guest steady faultio.so latejobs.so wallclock.so xstate.so mapplay ../../check/histcheck; do
 	[ -x "$PROG/$program" ] || cannot "$PROG/$program is not built: run make helpers"
 done
 

@@ -88,16 +88,16 @@ test_clone_on_one_read_on_the_other() {
 mapping_findings() {
 	"$PAXFS" health --endpoints "$(store_endpoints)" -o json | jq -r '.findings[].text' | grep 'shared mappings'
 }
-test_wal_mode_on_two_mounts_is_reported() {
-	sqlite3 "$MNT/alone.db" 'PRAGMA journal_mode=WAL; CREATE TABLE t(x)'
-	sqlite3 "$MNT/both.db" 'PRAGMA journal_mode=WAL; CREATE TABLE t(x)'
-	sqlite3 "$MNT/both.db" 'INSERT INTO t VALUES(1)' ".shell stat -c %i $MNT/both.db-shm >$T/inode" \
-		".shell sqlite3 $MNT2/both.db 'INSERT INTO t VALUES(2)'"
+store_to() { printf '%s\n' "store $2 x" msync | "$PROG/mapplay" "$1" 4096; }
+test_mappings_on_two_mounts_are_reported() {
+	store_to "$MNT/alone" 0
+	store_to "$MNT/both" 0
+	store_to "$MNT2/both" 1
 	until_true 30 mapping_findings
-	mapping_findings | grep "both write inode $(cat "$T/inode") .*WAL mode"
+	mapping_findings | grep "both write inode $(stat -c %i "$MNT/both") .*Berkeley DB"
 	[ "$(mapping_findings | wc -l)" = 1 ]
 	for log in "$T"/data/mount{,2}.log; do
-		until_true 30 grep -q 'warn.* both write /both.db-shm .*WAL mode' "$log"
+		until_true 30 grep -q 'warn.* both write /both .*Berkeley DB' "$log"
 		[ "$(grep -c 'shared mappings' "$log")" = 1 ]
 	done
 }

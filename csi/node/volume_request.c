@@ -10,12 +10,13 @@
 #include "mount/mount.h"
 
 /* Other options would choose a directory or key, open a port, or allow set-id bits and devices. */
-static const char allowed[] = " cache snapshot export timeout session_timeout slow lease nolease"
-			      " lease_cache entry_timeout attr_timeout locallocks max_background"
-			      " readahead data_cache max_inodes txn_memory txn_max control_dir noprune"
-			      " atime noatime nodiratime relatime strictatime exec noexec sync async"
-			      " dirsync ro rw nosuid nodev allow_other defaults _netdev filefence"
-			      " exclusive idmap nospread spreadall kernel_leases notify notify_max ";
+static const char allowed[] =
+	" cache snapshot export timeout session_timeout slow lease nolease"
+	" lease_cache entry_timeout attr_timeout locallocks max_background"
+	" readahead data_cache max_inodes txn_memory txn_max control_dir noprune"
+	" atime noatime nodiratime relatime strictatime exec noexec sync async"
+	" dirsync ro rw nosuid nodev allow_other defaults _netdev filefence"
+	" exclusive idmap nospread spreadall kernel_leases notify notify_max sharedmaps ";
 
 /* False: @out has only the beginning. */
 static bool copy_text(ProtobufCBinaryData text, char *out, size_t size)

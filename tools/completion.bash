@@ -40,7 +40,7 @@ _paxfs_mount_options() {
 		cache=fsync cache=close cache=strict slow= nolease lease_cache= entry_timeout= attr_timeout=
 		nospread spreadall kernel_leases notify notify= notify_max=
 		default_permissions suid nosuid dev nodev exec noexec fsname= max_background= locallocks
-		session_timeout= readahead= data_cache= keyfile= store_owner= metrics= filefence modeonly exclusive idmap debug" \
+		session_timeout= readahead= data_cache= keyfile= store_owner= metrics= filefence modeonly sharedmaps exclusive idmap debug" \
 		-- "${cur##*,}")
 }
 

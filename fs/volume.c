@@ -96,8 +96,19 @@ int fs_volume_get(struct fs *fs, const struct fs_attr *a, struct kv_volume *out)
 		return ERR_NO_DATA;
 	err = kv_volume_get(client_of(fs), volume_of(a->ino), out);
 	if (!err && !out->root)
-		out->root = a->ino;
+		*out = (struct kv_volume){.root = a->ino, .had_writer = true};
 	return err || out->root == a->ino ? err : ERR_NO_DATA;
+}
+
+int fs_volume_confirm(struct fs *snapshot, struct kv_volume *v)
+{
+	struct fs_inode root;
+	int err = kv_volume_is_trusted(v) ? fs__inode_get(snapshot, v->root, &root) : 0;
+
+	if (err != ERR_STALE && err != ERR_CORRUPT)
+		return err;
+	v->root = 0;
+	return 0;
 }
 
 int fs_volume_set(struct fs *fs, const struct fs_attr *a, struct volume_size quota)
@@ -111,6 +122,21 @@ int fs_volume_set(struct fs *fs, const struct fs_attr *a, struct volume_size quo
 			return err;
 		v.quota.bytes = quota.bytes == FS_QUOTA_KEEP ? v.quota.bytes : quota.bytes;
 		v.quota.inodes = quota.inodes == FS_QUOTA_KEEP ? v.quota.inodes : quota.inodes;
+		err = kv_volume_put(client_of(fs), &v);
+	} while (err == ERR_CONDITION);
+	return err;
+}
+
+int fs_volume_note_writer(struct fs *fs, const struct fs_attr *a)
+{
+	struct kv_volume v;
+	int err;
+
+	do {
+		err = fs_volume_get(fs, a, &v);
+		if (err || (v.had_writer && v.version))
+			return err;
+		v.had_writer = true;
 		err = kv_volume_put(client_of(fs), &v);
 	} while (err == ERR_CONDITION);
 	return err;

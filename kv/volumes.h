@@ -21,6 +21,12 @@ struct kv_volume {
 	uint64_t changes; /* with `used`, equal in two sums if no size has changed between them */
 };
 
+/* May its files give privileges? A record that a rescue has lost proves nothing. */
+static inline bool kv_volume_is_trusted(const struct kv_volume *v)
+{
+	return v->root && !v->had_writer;
+}
+
 struct kv_volumes {			 /* large: not for a fiber's stack */
 	struct kv_volume of[VOLUME_IDS]; /* by id - VOLUME_FIRST */
 	uint64_t version;		 /* of the catalog; 0: the store has never had a volume */
@@ -52,7 +58,8 @@ struct kv_deleted { /* between the controller and its fiber that weighs deleted 
 /* ---- the catalog ---- */
 
 int kv_volumes_read(struct kv_client *c, struct kv_volumes *out);	    /* without their use */
-int kv_volume_get(struct kv_client *c, uint32_t id, struct kv_volume *out); /* likewise */
+/* Likewise. The volume's tenants may call it, too. */
+int kv_volume_get(struct kv_client *c, uint32_t id, struct kv_volume *out);
 /* ERR_CONDITION: the record no longer has v->version. ERR_EXISTS: a credential names the id for
  * another root. */
 int kv_volume_put(struct kv_client *c, const struct kv_volume *v);

@@ -76,46 +76,58 @@ static struct slice key_of(struct buf *out, uint32_t id)
 	return buf_slice(out);
 }
 
-/* Fills @count records from the id @first on. */
-static int read_records(struct kv_client *c, uint32_t first, uint32_t count, struct kv_volume *out,
-			uint64_t *version)
+/* @out has room for @count records, from the id @first on. */
+static int take_record(struct slice value, uint64_t version, uint32_t first, uint32_t count,
+		       struct kv_volume *out)
 {
-	struct errand q;
-	int err;
+	struct kv_volume v;
+	struct dec d;
 
-	memset(out, 0, count * sizeof(*out));
-	errand_init(&q);
-	txn_scan(&q.m, key_of(&q.a, first), key_of(&q.b, first + count), count);
-	txn_get(&q.m, key_of(&q.a, 0));
-	err = kv__exec_as(c, &q.m, 0, kv__deadline(c), &q.r);
-	*version = err ? 0 : q.r.reads[1].value.version;
-	for (uint32_t i = 0; !err && i < q.r.reads[0].item_count; i++) {
-		struct kv_volume v;
-		struct dec d;
-
-		dec_init(&d, q.r.reads[0].items[i].value);
-		kv_volume_decode(&d, &v);
-		v.creator = dec_u64(&d);
-		v.had_writer = dec_rest(&d).len > 0 && dec_bool(&d);
-		v.version = q.r.reads[0].items[i].version;
-		if (d.err || volume_of(v.root) - first >= count)
-			err = ERR_CORRUPT;
-		else
-			out[volume_of(v.root) - first] = v;
-	}
-	return errand_end(&q, err);
+	dec_init(&d, value);
+	kv_volume_decode(&d, &v);
+	v.creator = dec_u64(&d);
+	v.had_writer = dec_rest(&d).len > 0 && dec_bool(&d);
+	v.version = version;
+	if (d.err || volume_of(v.root) - first >= count)
+		return ERR_CORRUPT;
+	out[volume_of(v.root) - first] = v;
+	return 0;
 }
 
 int kv_volumes_read(struct kv_client *c, struct kv_volumes *out)
 {
-	return read_records(c, VOLUME_FIRST, VOLUME_IDS, out->of, &out->version);
+	struct errand q;
+	int err;
+
+	memset(out->of, 0, sizeof(out->of));
+	errand_init(&q);
+	txn_scan(&q.m, key_of(&q.a, VOLUME_FIRST), key_of(&q.b, VOLUME_FIRST + VOLUME_IDS),
+		 VOLUME_IDS);
+	txn_get(&q.m, key_of(&q.a, 0));
+	err = kv__exec_as(c, &q.m, 0, kv__deadline(c), &q.r);
+	out->version = err ? 0 : q.r.reads[1].value.version;
+	for (uint32_t i = 0; !err && i < q.r.reads[0].item_count; i++) {
+		const struct txn_item *item = &q.r.reads[0].items[i];
+
+		err = take_record(item->value, item->version, VOLUME_FIRST, VOLUME_IDS, out->of);
+	}
+	return errand_end(&q, err);
 }
 
 int kv_volume_get(struct kv_client *c, uint32_t id, struct kv_volume *out)
 {
-	uint64_t version;
+	const struct txn_value *v;
+	struct errand q;
+	int err;
 
-	return read_records(c, id, 1, out, &version);
+	*out = (struct kv_volume){0};
+	errand_init(&q);
+	txn_get(&q.m, key_of(&q.a, id));
+	err = kv__exec_as(c, &q.m, 0, kv__deadline(c), &q.r);
+	v = err ? NULL : &q.r.reads[0].value;
+	if (v && v->status != ERR_NOT_FOUND)
+		err = v->status ? v->status : take_record(v->value, v->version, id, 1, out);
+	return errand_end(&q, err);
 }
 
 int kv_volume_put(struct kv_client *c, const struct kv_volume *v)

@@ -83,9 +83,19 @@ static bool is_for_readers(struct slice key, struct slice to)
 	       confine__is_meta(KV_KEY_INODES, key, to) || is_catalog(key, to);
 }
 
+/* It tells a mount whether the volume's files may give privileges. */
+static bool is_own_record(const struct kv_tenancy *t, struct slice key, struct slice to)
+{
+	return to.len == 0 && key.len == TXN_KEY_HEAD + strlen(KV_KEY_VOLUMES) + 2 &&
+	       confine__is_meta(KV_KEY_VOLUMES, key, to) &&
+	       kv_tenancy_has(t, be16_get(key.p + key.len - 2));
+}
+
 /* A read may lock the H of all volumes, so it counts as further from the files than a write. */
 static unsigned areas_of_read(const struct kv_tenancy *t, struct slice key, struct slice to)
 {
+	if (is_own_record(t, key, to))
+		return AREA_RECORDS;
 	if (confine__is_own(t, key, to))
 		return AREA_FILES;
 	if (is_for_readers(key, to))

@@ -63,22 +63,6 @@ static int refuse(struct cli_session *s, const char *typed, fs_ino dir, int err)
 	return cli_store_error(s, typed, err);
 }
 
-/* fsck then distrusts the volume's records, also after a revocation and on a standby. */
-static int note_writer(struct cli_session *s, const struct fs_attr *root)
-{
-	struct kv_volume v;
-	int err;
-
-	do {
-		err = fs_volume_get(s->fs, root, &v);
-		if (err || v.had_writer)
-			return err;
-		v.had_writer = true;
-		err = kv_volume_put(s->client, &v);
-	} while (err == ERR_CONDITION);
-	return err;
-}
-
 static int add_volume(struct access_args *a, const struct mounted_path *p)
 {
 	struct cli_session *s = a->session;
@@ -97,7 +81,7 @@ static int add_volume(struct access_args *a, const struct mounted_path *p)
 	if (!err)
 		err = kv_tenancy_add(&a->pass.tenancy, dir.ino, buf_slice(&path));
 	if (!err && a->pass.tenancy.writes)
-		err = note_writer(s, &dir);
+		err = fs_volume_note_writer(s->fs, &dir);
 	buf_release(&path);
 	return err ? refuse(s, p->typed, dir.ino, err) : CLI_OK;
 }

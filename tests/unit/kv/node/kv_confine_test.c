@@ -215,6 +215,10 @@ static const struct span {
 	{false, .key = B(TOP "Q")},
 	{false, .key = B(META "session")},
 	{false, .key = B(META "volumes")},
+	{true, .key = B(META "volumes\x08\x01")},
+	{false, .key = B(META "volumes\x08\x02")},
+	{false, .key = B(META "volumes\x08\x02\x08\x01")},
+	{false, .key = B(META "volumes\x08\x01"), .to = B(META "volumes\x08\x03")},
 	{false, .key = B(META "map")},
 	{true, .key = B(META "snapshots+")},
 	{false, .key = B(META "snapshots,")}, /* the site's record */

@@ -18,6 +18,7 @@ struct mount_options {
 	bool kernel_leases; /* the kernel keeps attributes with cache=strict, too */
 	bool sync, dirsync;
 	bool has_session_timeout;
+	bool has_suid, has_dev; /* these options were given, and are not only root's default */
 	bool debug;	       /* libfuse's own trace */
 	uint64_t timeout_ns;   /* of a call while a majority is down; 0 = wait (interruptible) */
 	uint64_t session_ns; /* after so long a silence others close this mount's session */

@@ -43,6 +43,9 @@ static int choose_volume(struct mount_options *o, const struct kv_tenancy *t, st
 	o->volume.path = mem_must_printf("%.*s", (int)path.len, (const char *)path.p);
 	o->volume.root = t->roots[index];
 	o->volume.subdir_len = (size_t)(rest - o->subdir);
+	/* Other machines may write here with confined keys, too: mount/mount_privileges.c. */
+	o->suid &= o->has_suid || !t->writes;
+	o->dev &= o->has_dev || !t->writes;
 	return 0;
 }
 

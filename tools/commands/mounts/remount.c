@@ -9,12 +9,13 @@
 #include "base/mem.h"
 #include "mount/mount_remount.h"
 #include "mount/mount_row.h"
+#include "mount/mount_type.h"
 #include "tools/cli/cli.h"
 #include "tools/commands/mounts/mount_upgrade.h"
 #include "tools/commands/mounts/persist.h"
 #include "tools/commands/mounts/remount.h"
 
-/* The last one is on top. */
+/* The last one is on top. Only the mount of a subdirectory, which may be confined, gets `flags`. */
 static struct mount_row row_at(const char *path)
 {
 	struct mount_row top = {.place = path};
@@ -25,6 +26,7 @@ static struct mount_row row_at(const char *path)
 		top.paxfs = s.row.paxfs;
 		top.device = s.row.device;
 		top.owner = s.row.owner;
+		top.flags = strstr(s.row.type, MOUNT_TYPE_SUBDIR) ? s.row.flags : 0;
 	}
 	return top;
 }
@@ -63,6 +65,13 @@ static unsigned long flags_of(const struct mount_options *o)
 	return f;
 }
 
+/* The mount of a confined writer has nosuid and nodev without those options. Only the opposite ones
+ * lift them. */
+static unsigned long implied_flags(const struct mount_row *row, const struct mount_options *o)
+{
+	return row->flags & ((o->has_suid ? 0ul : MS_NOSUID) | (o->has_dev ? 0ul : MS_NODEV));
+}
+
 static int change(const char *path, unsigned long flags, struct msg *m)
 {
 	if (mount("paxfs", path, "fuse.paxfs", flags, NULL) == 0)
@@ -98,7 +107,7 @@ int remount(const char *path, const struct mount_options *o, const char *typed, 
 	if (!row.paxfs)
 		return msg_set(m, ERR_NOT_FOUND, "%s is not a mount of paxfs", path);
 	running = mount_upgrade_options(&row);
-	flags = flags_of(o) | running_flags(running ? running : typed);
+	flags = flags_of(o) | implied_flags(&row, o) | running_flags(running ? running : typed);
 	err = apply(path, flags, m);
 	if (!err && flags & MS_BIND && flags & MS_RDONLY)
 		cli_error(0, "warning: with option notify, only %s is read-only now. To protect its "

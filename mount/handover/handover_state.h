@@ -55,7 +55,10 @@ struct handover_handle {
 	_Atomic uint8_t marked; /* a crash fences its inode */
 	_Atomic uint8_t write_error; /* of a write-back: a negated code of base/err.h; or 0 */
 	uint8_t spare[1];
-	uint64_t process; /* that has opened a file: see mount__fence_opener */
+	union {
+		uint64_t process; /* that has opened a file: see mount__fence_opener */
+		uint64_t reader;  /* instead, in a standby's mount: the uid of that process */
+	};
 };
 
 struct handover_slot {

@@ -13,7 +13,7 @@
 #include "base/mem.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/mount_ids.h"
-#include "mount/views/mount_views.h"
+#include "mount/views/mount_steps.h"
 
 #define OPEN_MAX   16u /* file systems, unless more are in use; each has about 1 MiB of hints */
 #define WATCH_NS   (3600 * NS_PER_S)
@@ -58,6 +58,7 @@ static struct mount_snapshot *add(struct mount *mt, const struct kv_snap *k,
 static void drop(struct mount_snapshots *all, struct mount_snapshot *s)
 {
 	HASH_DEL(all->named, s);
+	mount__step_forget_readers(s);
 	if (all->mounted == s)
 		all->mounted = NULL;
 	if (s->view.fs) {
@@ -91,8 +92,13 @@ static void mirror(struct mount *mt, const struct kv_snaps *list, const struct s
 			continue;
 		s = find(all, k->name);
 		s = s ? s : add(mt, k, &keys[k - list->items]);
-		if (s->pinned.id == k->id) /* else another one has the same second as its name */
-			s->published = k->published;
+		if (s->pinned.id != k->id) /* another one has the same second as its name */
+			continue;
+		s->published = k->published;
+		s->is_step =
+			all->treeless && (k->kind != KV_SNAP_MANUAL || k->id == all->latest_id);
+		if (all->treeless && mt->cfg->options->exported)
+			s->hidden = !k->published;
 	}
 }
 
@@ -111,7 +117,8 @@ static void prepare_export(struct kv_snaps *list)
 	}
 }
 
-/* Fills @keys for the new ones. A temporary snapshot is no finished step. */
+/* Fills @keys for the new ones. A temporary snapshot is no finished step. An export cannot tell its
+ * users apart, so a step that turns private loses its name, and stays only for open files. */
 static int prepare_steps(struct mount *mt, struct kv_snaps *list, struct step_key *keys)
 {
 	for (struct kv_snap *k = list->items; k != list->items + list->count; k++) {
@@ -120,9 +127,9 @@ static int prepare_steps(struct mount *mt, struct kv_snaps *list, struct step_ke
 		struct fs_backend b;
 		int err;
 
-		k->published |= k->kind == KV_SNAP_STEP; /* their readers outlast a promotion */
 		if (k->kind == KV_SNAP_TEMPORARY || strcmp(k->name, SNAPSHOT_LATEST) == 0 ||
-		    (mt->cfg->options->exported && !k->published))
+		    (mt->cfg->options->exported && !k->published &&
+		     !(s && s->pinned.id == k->id && s->is_step && mount__step_is_open(s))))
 			k->state = KV_SNAP_PENDING;
 		if (k->state != KV_SNAP_READY || (s && s->pinned.id == k->id))
 			continue;
@@ -330,12 +337,14 @@ static bool comes_from_admin(const struct mount *mt, const struct fuse_in_header
 }
 
 /* The kernel asks for the root's attributes whenever a path passes through it. */
-bool mount__snapshot_admits(const struct mount_snapshot *s, const struct fuse_in_header *h)
+bool mount__snapshot_admits(struct mount_snapshot *s, const struct fuse_in_header *h)
 {
 	switch (h->opcode) {
 	case FUSE_GETATTR:
 		if (h->nodeid != s->view.mount->top)
 			return true;
+		if (s->hidden && s->is_step) /* the kernel may still have its name */
+			return false;
 		break;
 	case FUSE_LOOKUP:
 	case FUSE_OPEN:
@@ -343,9 +352,15 @@ bool mount__snapshot_admits(const struct mount_snapshot *s, const struct fuse_in
 	case FUSE_READLINK:
 	case FUSE_GETXATTR:
 	case FUSE_LISTXATTR: break;
-	default: return true; /* a change, or the use of an open file */
+	case FUSE_READ:
+	case FUSE_READDIR: mount__step_note_reader(s, h); return true;
+	default: return true; /* a change, or another use of an open file */
 	}
-	return (s->published && !s->secluded) || comes_from_admin(s->view.mount, h);
+	if (!(s->published && !s->secluded) && !comes_from_admin(s->view.mount, h) &&
+	    !mount__step_has_reader(s, h))
+		return false;
+	mount__step_note_reader(s, h);
+	return true;
 }
 
 void mount__snapshot_use(struct mount_snapshot *s)
@@ -460,5 +475,8 @@ void mount__snapshots_carry(struct carrier *c)
 		carry_snapshot(c, all, s);
 		(void)carry_check(c, !find(all, s->name));
 		HASH_ADD_STR(all->named, name, s);
+		s->is_step = all->treeless;
 	}
+	if (!c->out && all->treeless && all->version != NO_VERSION)
+		all->version = 0; /* so the watcher finds out which ones are steps, and public */
 }

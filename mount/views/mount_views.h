@@ -94,6 +94,8 @@ struct mount_snapshot {
 	struct kv_pinned pinned;
 	uint8_t hash_key[FS_HASH_KEY_SIZE]; /* in a treeless mount */
 	bool published;
+	bool is_step; /* its readers may outlast its time as the latest one: mount_steps.h */
+	struct mount_step_reader *readers;
 	bool probed, hidden; /* with -o subdir */
 	bool secluded; /* that directory lay below one that not all could enter, and has moved since */
 	bool stays; /* while the catalog is mirrored */
@@ -202,7 +204,7 @@ uint64_t mount__snapshots_node(const struct mount *mt); /* the kernel's id of th
 const struct mount_snapshot *mount__snapshot_latest(const struct mount *mt, uint64_t node);
 struct mount_view *mount__snapshot_named(struct mount *mt, const char *name); /* or NULL */
 /* @h has an inode number of the snapshot. */
-bool mount__snapshot_admits(const struct mount_snapshot *s, const struct fuse_in_header *h);
+bool mount__snapshot_admits(struct mount_snapshot *s, const struct fuse_in_header *h);
 uint64_t mount__snapshot_ino(const struct mount_snapshot *s, fs_ino ino);
 /* Before and after a request; neither waits. */
 void mount__snapshot_use(struct mount_snapshot *s);

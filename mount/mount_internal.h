@@ -121,6 +121,7 @@ struct mount {
 	struct mount_lock_user *lock_users; /* mount_locks.c */
 	struct mount_fence *fence;	    /* mount_fence.h */
 	struct mount_root root;
+	bool shows_privileges; /* of all files: mount_privileges.c */
 	struct mount_metrics metrics;
 	struct { /* mount_pins.c */
 		struct mount_pin *table;
@@ -231,6 +232,7 @@ struct mount_request {
 	bool large;	     /* mem is one of the large buffers */
 	uint32_t pretended;  /* the opcode of a replayer's request; else 0 */
 	bool kills_setgid;   /* a SETXATTR, by the kernel's judgement of its caller */
+	uint32_t trusted_volume; /* its files may give privileges in this answer; or 0 */
 	uint64_t serial;	 /* this and the next: mount_late.c */
 	uint64_t writes_back;	 /* pages of this node; or 0 */
 	uint64_t losses;	 /* of the fence, when it let this open pass */

@@ -32,6 +32,7 @@
 #include "mount/mount_calls.h"
 #include "mount/mount_pins.h"
 #include "mount/mount_refusal.h"
+#include "mount/mount_privileges.h"
 #include "mount/mount_type.h"
 #include "mount/notify/mount_notify.h"
 #include "mount/views/mount_views.h"
@@ -268,6 +269,7 @@ int mount__session_serve(struct mount *mt)
 {
 	int fd = fuse_session_fd(mt->session), err = ERR_IO;
 
+	mount__privileges_start(mt);
 	fs_statfs_ask(mt->fs);
 	mount__dir_locks_watch(mt);
 	if (fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK) == 0)

@@ -2,9 +2,11 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "fs/rights/fs_privileges.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/mount_calls.h"
 #include "mount/mount_ids.h"
+#include "mount/mount_privileges.h"
 #include "mount/mount_rights.h"
 #include "mount/views/mount_views.h"
 
@@ -15,7 +17,7 @@ static struct mount *mount_of(fuse_req_t req)
 
 static bool is_capability(const char *name)
 {
-	return strcmp(name, "security.capability") == 0;
+	return fs_xattr_is_privilege(slice_str(name));
 }
 
 static bool is_acl(const char *name)
@@ -49,12 +51,14 @@ void mount__setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const cha
 	const struct fs_writer w = writer_of(req);
 	struct fs *fs = mount__fs_of(req);
 	unsigned f = 0;
+	int err;
 
 	if (refused(req, name))
 		return;
 	f |= flags & 1 ? FS_XATTR_CREATE : 0;  /* XATTR_CREATE */
 	f |= flags & 2 ? FS_XATTR_REPLACE : 0; /* XATTR_REPLACE */
-	mount__reply_err(req, fs_setxattr_by(fs, ino, slice_str(name), slice_of(value, size), f, &w));
+	err = fs_setxattr_by(fs, ino, slice_str(name), slice_of(value, size), f, &w);
+	mount__reply_err(req, err);
 }
 
 static void reply_xattr(fuse_req_t req, int err, const struct buf *b, size_t size)
@@ -80,11 +84,24 @@ static int get_digest(fuse_req_t req, struct buf *out)
 	return buf_ok(out) ? 0 : ERR_NOMEM;
 }
 
+/* After the store has shown the capabilities of @ino. ERR_NO_DATA: the kernel must not see them. */
+static int admit_capability(fs_ino ino)
+{
+	int err = mount__privileges_check_inode(ino);
+
+	if (!err && (mount__view_hides_privileges(mount__view()) || mount__privileges_hidden(ino)))
+		return ERR_NO_DATA;
+	return err;
+}
+
 static int get_stored(struct fs *fs, fs_ino ino, const char *name, size_t size, struct buf *value)
 {
 	int err = fs_getxattr(fs, ino, slice_str(name), value);
-	struct mount_pages *p = mount__pages_here(ino);
+	struct mount_pages *p;
 
+	if (!err && is_capability(name))
+		err = admit_capability(ino);
+	p = mount__pages_here(ino);
 	if (p && !err && size == 0 && is_capability(name))
 		p->showed_capability = true;
 	return err;
@@ -131,26 +148,29 @@ static bool is_trusted(const char *name)
 }
 
 /* Only who may read them sees the names of trusted attributes. */
-static void hide_names(struct buf *names)
+static int hide_names(fs_ino ino, struct buf *names)
 {
 	bool asked = false, admin = false;
 	size_t to = 0, n;
 
 	for (size_t at = 0; at < names->len; at += n) {
 		const char *name = (const char *)names->data + at;
+		int err = is_capability(name) ? admit_capability(ino) : 0;
 
+		if (err && err != ERR_NO_DATA)
+			return err;
 		n = strlen(name) + 1;
 		if (is_trusted(name) && !asked) {
 			admin = mount__caller_is_admin();
 			asked = true;
 		}
-		if ((is_trusted(name) && !admin) ||
-		    (is_capability(name) && mount__view_hides_privileges(mount__view())))
+		if (err || (is_trusted(name) && !admin))
 			continue;
 		memmove(names->data + to, name, n);
 		to += n;
 	}
 	buf_resize(names, to);
+	return 0;
 }
 
 void mount__listxattr(fuse_req_t req, fuse_ino_t ino, size_t size)
@@ -159,7 +179,7 @@ void mount__listxattr(fuse_req_t req, fuse_ino_t ino, size_t size)
 	int err = fs_listxattr(mount__fs_of(req), ino, &names);
 
 	if (!err)
-		hide_names(&names);
+		err = hide_names(ino, &names);
 	reply_xattr(req, err, &names, size);
 	buf_release(&names);
 }

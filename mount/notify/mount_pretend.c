@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "mount/cache/mount_pages.h"
 #include "mount/dentries/mount_dentries.h"
+#include "mount/mount_privileges.h"
 #include "mount/notify/mount_replay.h"
 
 /* After this error of a LOOKUP, the kernel keeps the name. It keeps the names of the other requests
@@ -90,7 +91,8 @@ static bool offer(fuse_req_t req, const struct replay_call *c, fs_ino ino, struc
 	uint64_t changes;
 
 	if (!find_attr(mt, c, ino, a, &changes) ||
-	    (mount__attrs_before_answer(mt, a) && !find_attr(mt, c, ino, a, &changes)))
+	    (mount__attrs_before_answer(mt, a) && !find_attr(mt, c, ino, a, &changes)) ||
+	    mount__privileges_check(a) != 0)
 		return false;
 	return (S_ISDIR(a->mode) ? mount__names_gate(mt, a)
 				 : mount__pages_answer(req, a, changes, MOUNT_ASKS_NAME)) == 0;
@@ -129,6 +131,7 @@ static void answer_setattr(fuse_req_t req, struct replay_call *c, uint64_t node)
 	}
 	c->resized = mount__pages_of(mt, node) ? 0 : node;
 	(void)mount__attrs_before_answer(mt, &a);
+	(void)mount__privileges_check(&a);
 	mount__pages_impose(req, &a, false);
 	reply_attr(req, &a);
 }

@@ -50,7 +50,15 @@ struct fs_tree_entry {
 	uint32_t all_run_count;
 	/* With another flaw than FS_TREE_XATTRS, only path, name and depth are valid. */
 	enum fs_tree_flaw flaw;
+	/* A tenant can have written it (fs/rights/README.md, "Privileges"). A walk leaves this to
+	 * its caller. It matters only if fs_tree_needs_trust says so. */
+	bool untrusted;
 };
+
+bool fs_tree_has_privileges(const struct fs_tree_entry *e);
+bool fs_tree_needs_trust(const struct fs_tree_entry *e); /* it has privileges, or is a volume */
+/* @e without its privileges. The result borrows from @e and @xattrs, whose contents it replaces. */
+struct fs_tree_entry fs_tree_without_privileges(const struct fs_tree_entry *e, struct buf *xattrs);
 
 /* ---- reading ----
  *
@@ -110,6 +118,8 @@ int fs_tree_make(struct fs_tree_maker *k, const struct fs_tree_entry *e, fs_tree
 		 void *ctx, struct msg *m);
 /* Waits for all work, and gives the last directories their attributes. */
 int fs_tree_make_finish(struct fs_tree_maker *k, struct msg *m);
+/* How many untrusted entries have lost their privileges, as their new place is trusted. */
+uint64_t fs_tree_maker_stripped(const struct fs_tree_maker *k);
 void fs_tree_maker_free(struct fs_tree_maker *k); /* at any point: what is made stays. Takes NULL */
 
 #endif

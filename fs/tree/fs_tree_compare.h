@@ -52,6 +52,7 @@ struct fs_tree_restore {
 	const char *to; /* NULL: the path itself. Else ERR_EXISTS unless it is free */
 	bool dry_run;
 	struct fs_cred cred; /* of missing parents of `to` */
+	uint64_t *stripped;  /* gets the count of fs_tree_maker_stripped; may be NULL */
 };
 /* Makes the path in `new` equal to that in `old`, and reports the changes before it makes them. Only a
  * view makes that atomic: after an error, a part is done. ERR_NOT_FOUND: `old` lacks the path.

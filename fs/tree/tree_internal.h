@@ -107,14 +107,22 @@ void tree__data_ask(struct fs_tree_walk *w);
 void tree__data_leave(struct fs_tree_walk *w); /* the present item goes */
 void tree__data_free(struct fs_tree_walk *w);  /* without jobs */
 
+/* ---- tree_privileges.c ---- */
+
+int tree__judge_source(struct fs *fs, struct fs_tree_entry *e); /* sets e->untrusted */
+/* Must @e lose its privileges in the volume of @ino? */
+int tree__must_strip(struct fs *fs, fs_ino ino, const struct fs_tree_entry *e, bool *strips);
+
 /* ---- tree_volume.c ---- */
 
 #define TREE_X_VOLUME "trusted.paxfs.volume"
 
 int tree__read_volume(struct tree_item *it); /* appends its attribute, if it is a volume's root */
 const struct fs_tree_xattr *tree__find_volume(const struct fs_tree_xattr *xattrs, uint32_t count);
-/* Of root, with mode 0700. A plain directory stands in for a @volume that cannot be made. */
-int tree__mkdir(struct fs *fs, fs_ino dir, struct slice name, bool volume, struct fs_attr *a);
+enum tree_dir { TREE_PLAIN, TREE_VOLUME, TREE_UNTRUSTED_VOLUME };
+/* Of root, with mode 0700. A plain directory stands in for a volume that cannot be made. */
+int tree__mkdir(struct fs *fs, fs_ino dir, struct slice name, enum tree_dir kind,
+		struct fs_attr *a);
 /* Gives a volume that this session has made or @adopted the quotas of @x. Reports any other
  * directory without quotas to fs_options.volume_lost. */
 int tree__set_volume(struct fs *fs, fs_ino dir, const struct fs_tree_xattr *x, bool adopted);

@@ -32,6 +32,7 @@ struct node {
 	struct slice name, target;
 	struct fs_tree_xattr *xattrs;
 	uint32_t xattr_count;
+	bool untrusted;
 	struct buf bytes; /* what those point into */
 	struct shared *shared;
 	fs_ino link; /* it is only another name of this one */
@@ -55,6 +56,7 @@ struct fs_tree_maker {
 	const char *marker; /* or NULL */
 	bool resumes;
 	size_t queued;
+	uint64_t stripped;
 	struct shared *shared;
 };
 
@@ -176,6 +178,34 @@ static int write_chunk(const struct node *n, struct fs_file *f, const struct chu
 
 /* ---- jobs ---- */
 
+static enum tree_dir kind_of_dir(const struct node *n)
+{
+	if (!tree__find_volume(n->xattrs, n->xattr_count))
+		return TREE_PLAIN;
+	return n->untrusted ? TREE_UNTRUSTED_VOLUME : TREE_VOLUME;
+}
+
+static int strip_privileges(struct node *n, fs_ino dir)
+{
+	struct fs_tree_entry e = {.attr = n->attr,
+				  .xattrs = n->xattrs,
+				  .xattr_count = n->xattr_count,
+				  .untrusted = n->untrusted && !n->link};
+	struct buf kept = BUF_INIT;
+	bool strips;
+	int err = tree__must_strip(n->k->crew.fs, dir, &e, &strips);
+
+	if (err || !strips)
+		return err;
+	e = fs_tree_without_privileges(&e, &kept);
+	n->attr = e.attr;
+	for (n->xattr_count = 0; n->xattr_count < e.xattr_count; n->xattr_count++)
+		n->xattrs[n->xattr_count] = e.xattrs[n->xattr_count];
+	n->k->stripped++;
+	buf_release(&kept);
+	return 0;
+}
+
 static int make_inode(const struct node *n, fs_ino dir, fs_ino *out)
 {
 	static const struct fs_cred root = {0};
@@ -198,8 +228,7 @@ static int make_inode(const struct node *n, fs_ino dir, fs_ino *out)
 	else if (type != S_IFDIR)
 		err = fs__make(fs, &q, &a.ino, &rec);
 	else if (n->name.len > 0)
-		err = tree__mkdir(fs, dir, n->name, tree__find_volume(n->xattrs, n->xattr_count),
-				  &a);
+		err = tree__mkdir(fs, dir, n->name, kind_of_dir(n), &a);
 	*out = a.ino;
 	return err;
 }
@@ -214,7 +243,7 @@ static int make_name(struct node *n)
 	while (n->up && !n->up->ino && !c->err)
 		(void)tree__wait(c, &n->up->waiters);
 	dir = n->up ? n->up->ino : n->k->parent;
-	err = c->err;
+	err = c->err ? c->err : strip_privileges(n, dir);
 	if (!err && !n->up && !is_dir)
 		err = put_marker(n->k, dir);
 	if (!err && n->k->resumes && (!n->up || n->up->origin != MADE))
@@ -509,6 +538,7 @@ int fs_tree_make(struct fs_tree_maker *k, const struct fs_tree_entry *e, fs_tree
 	leave_dirs(k, e->depth);
 	n = mem_must_alloc(sizeof(*n));
 	*n = (struct node){.k = k, .up = k->dir, .path = mem_must_strdup(e->path), .attr = e->attr};
+	n->untrusted = e->untrusted;
 	TAILQ_INIT(&n->chunks);
 	if (n->up)
 		n->up->holds++;
@@ -543,6 +573,11 @@ int fs_tree_make_finish(struct fs_tree_maker *k, struct msg *m)
 	while (k->crew.jobs.count > 0 && !k->crew.err)
 		(void)tree__wait(&k->crew, &k->crew.jobs.ended);
 	return tree__result(&k->crew, m);
+}
+
+uint64_t fs_tree_maker_stripped(const struct fs_tree_maker *k)
+{
+	return k->stripped;
 }
 
 void fs_tree_maker_free(struct fs_tree_maker *k)

@@ -15,6 +15,7 @@ struct restore {
 	enum tree_action action; /* that the copiers carry out */
 	size_t next;		 /* the steps before it have a copier */
 	uint64_t done, total;
+	uint64_t stripped;
 };
 
 struct place {
@@ -85,16 +86,34 @@ static unsigned details_only(void *ctx, const struct fs_tree_entry *e)
 	return FS_TREE_DETAILS;
 }
 
-static int adjust(const struct fs_tree_pair *p, fs_ino old, fs_ino new)
+static int take_attributes(struct restore *r, struct fs_tree_entry e, fs_ino new)
 {
-	struct fs_tree_walk *w = fs_tree_walk_new(p->old, old, details_only, NULL);
+	const struct fs_tree_pair *p = r->pair;
+	struct buf kept = BUF_INIT;
+	bool strips = false;
+	int err = tree__judge_source(p->old, &e);
+
+	if (!err)
+		err = tree__must_strip(p->new, new, &e, &strips);
+	if (strips)
+		e = fs_tree_without_privileges(&e, &kept);
+	r->stripped += strips;
+	if (!err)
+		err = strip_xattrs(p->new, new);
+	if (!err)
+		err = tree__set_attributes(p->new, new, &e.attr, e.xattrs, e.xattr_count, false);
+	buf_release(&kept);
+	return err;
+}
+
+static int adjust(struct restore *r, fs_ino old, fs_ino new)
+{
+	struct fs_tree_walk *w = fs_tree_walk_new(r->pair->old, old, details_only, NULL);
 	const struct fs_tree_entry *e = NULL;
 	int err = fs_tree_next(w, &e, NULL);
 
 	if (!err)
-		err = strip_xattrs(p->new, new);
-	if (!err)
-		err = tree__set_attributes(p->new, new, &e->attr, e->xattrs, e->xattr_count, false);
+		err = take_attributes(r, *e, new);
 	fs_tree_walk_free(w);
 	return err;
 }
@@ -105,6 +124,7 @@ static int adjust(const struct fs_tree_pair *p, fs_ino old, fs_ino new)
 static int make_parent(struct restore *r, size_t len, struct slice name, struct fs_attr *a)
 {
 	const struct fs_tree_pair *p = r->pair;
+	enum tree_dir kind = TREE_PLAIN;
 	struct fs_attr old;
 	struct kv_volume v;
 	int err;
@@ -113,9 +133,11 @@ static int make_parent(struct restore *r, size_t len, struct slice name, struct 
 		return fs_mkdir(p->new, &r->how->cred, a->ino, name, 0777, a);
 	r->made = r->made ? r->made : len;
 	err = tree__resolve(p->old, p->root, p->path, len, &old);
+	if (!err && fs_volume_get(p->old, &old, &v) == 0)
+		kind = v.had_writer ? TREE_UNTRUSTED_VOLUME : TREE_VOLUME;
 	if (!err)
-		err = tree__mkdir(p->new, a->ino, name, fs_volume_get(p->old, &old, &v) == 0, a);
-	return err ? err : adjust(p, old.ino, a->ino);
+		err = tree__mkdir(p->new, a->ino, name, kind, a);
+	return err ? err : adjust(r, old.ino, a->ino);
 }
 
 /* Each has got an entry since it was made. */
@@ -206,6 +228,14 @@ static int read_piece(void *ctx, uint64_t *offset, struct slice *data, struct ms
 	return err;
 }
 
+static int copy_entry(struct copy *c, struct fs_tree_maker *k, struct fs_tree_entry e,
+		      struct msg *m)
+{
+	int err = tree__judge_source(c->r->pair->old, &e);
+
+	return err ? msg_set(m, err, "%s", err_text(err)) : fs_tree_make(k, &e, read_piece, c, m);
+}
+
 /* A first name may lie outside this copy, so the plan makes all links. The steps of a copy follow each
  * other as the entries of its walk do. */
 static int copy_entries(struct copy *c, struct fs_tree_maker *k, struct msg *m)
@@ -219,7 +249,7 @@ static int copy_entries(struct copy *c, struct fs_tree_maker *k, struct msg *m)
 		CHECK(s < c->r->plan.steps + c->r->plan.step_count && s->old == e->attr.ino);
 		c->left = s->cost;
 		if (s->action != TREE_LINK)
-			err = fs_tree_make(k, e, read_piece, c, m);
+			err = copy_entry(c, k, *e, m);
 		if (err)
 			return err;
 		advance(c->r, FS_TREE_COPYING, c->left);
@@ -241,6 +271,7 @@ static void copy_step(struct restore *r, const struct tree_step *s)
 	err = copy_entries(&c, k, &m);
 	if (err && !r->crew.err)
 		r->crew.err = msg_set(&r->crew.m, err, "%s%s%s", s->path, *s->path ? ": " : "", m.text);
+	r->stripped += fs_tree_maker_stripped(k);
 	fs_tree_walk_free(c.walk);
 	fs_tree_maker_free(k);
 }
@@ -257,7 +288,7 @@ static void copier(void *arg)
 		if (s->action == TREE_COPY)
 			copy_step(r, s);
 		else
-			(void)note(r, adjust(r->pair, s->old, s->new), s->path);
+			(void)note(r, adjust(r, s->old, s->new), s->path);
 	}
 }
 
@@ -373,6 +404,8 @@ int fs_tree_restore(const struct fs_tree_pair *p, const struct fs_tree_restore *
 		report(&r, &r.plan.steps[i]);
 	if (!err && !how->dry_run)
 		err = carry_out(&r, m);
+	if (how->stripped)
+		*how->stripped = r.stripped;
 	tree__plan_release(&r.plan);
 	return err;
 }

@@ -51,15 +51,16 @@ const struct fs_tree_xattr *tree__find_volume(const struct fs_tree_xattr *xattrs
 }
 
 /* The quota comes last, because the old contents may exceed it. */
-int tree__mkdir(struct fs *fs, fs_ino dir, struct slice name, bool volume, struct fs_attr *a)
+int tree__mkdir(struct fs *fs, fs_ino dir, struct slice name, enum tree_dir kind, struct fs_attr *a)
 {
 	static const struct fs_cred root = {.umask = 077};
+	bool volume = kind != TREE_PLAIN;
 	int err = volume ? fs_volume_make(fs, &root, dir, name, (struct volume_size){0}, a) : 0;
 
 	if (!volume || err == ERR_LEVEL || err == ERR_ACCESS || err == ERR_CROSS_VOLUME ||
 	    err == ERR_LIMIT || err == ERR_RANGE)
 		return fs_mkdir(fs, &root, dir, name, 0700, a);
-	return err;
+	return err || kind == TREE_VOLUME ? err : fs_volume_note_writer(fs, a);
 }
 
 static int tell_lost(struct fs *fs, fs_ino dir)

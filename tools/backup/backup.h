@@ -86,6 +86,7 @@ struct backup_selection {
 	bool is_dir;
 	bool resumed; /* the target had the marker */
 	uint64_t entries, bytes, left_out;
+	uint64_t stripped; /* entries of tenants that were restored without their privileges */
 };
 
 /* Takes entries as fs_tree_make does. It may @pull only if `files` begins with a full backup. */

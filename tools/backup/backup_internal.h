@@ -15,6 +15,10 @@
 #define BACKUP_FORMAT_OMITS 3u /* only with omissions, which older programs would take for deletions */
 #define BACKUP_FORMAT_LAYERS 4u /* only with --blocks */
 
+/* README.md, "Files of tenants". No number of the store has this bit. */
+#define BACKUP_DATA_UNTRUSTED (1ull << 63) /* in the data id of a file */
+#define BACKUP_DEVICE_TRUSTED (1ull << 63) /* in the inode number of a device in a volume */
+
 static inline int backup__tick(struct backup_progress *p, uint64_t entries, uint64_t bytes,
 			       struct msg *m)
 {

@@ -31,6 +31,7 @@ struct unpacker {
 	int top, marker, dir; /* `dir` is that of `level`, or the top */
 	struct level *level;
 	bool resumes, inexact;
+	uint64_t stripped;
 	struct buf found;
 };
 
@@ -345,6 +346,23 @@ static int make_entry(void *ctx, const struct fs_tree_entry *e, fs_tree_read_fn 
 	return explain(error_of(linkat(u->dir, name, u->marker, number, 0)), e->path, m);
 }
 
+static int make_harmless(void *ctx, const struct fs_tree_entry *e, fs_tree_read_fn *pull,
+			 void *source, struct msg *m)
+{
+	struct unpacker *u = ctx;
+	struct fs_tree_entry plain = *e;
+	struct buf kept = BUF_INIT;
+	int err;
+
+	if (e->untrusted && fs_tree_has_privileges(e)) {
+		plain = fs_tree_without_privileges(e, &kept);
+		u->stripped++;
+	}
+	err = make_entry(u, &plain, pull, source, m);
+	buf_release(&kept);
+	return err;
+}
+
 /* ---- the top ---- */
 
 static DIR *open_listing(int dir)
@@ -466,7 +484,8 @@ int backup_local_restore(struct backup_selection *s, const struct backup_local *
 
 	s->resumed = u.resumes;
 	if (!err)
-		err = backup_each(s, make_entry, &u, m);
+		err = backup_each(s, make_harmless, &u, m);
+	s->stripped = u.stripped;
 	if (!err)
 		err = leave(&u, 0, m);
 	if (!err)

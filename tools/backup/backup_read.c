@@ -96,6 +96,8 @@ struct omitted { /* a file with several names, of which none has been restored s
 	uint8_t inode[];
 };
 
+enum trust : uint8_t { TRUST_UNKNOWN, TRUST_PROVEN, TRUST_LOST };
+
 struct source {
 	struct backup_reader r;
 	struct backup_selection *selection;
@@ -107,6 +109,7 @@ struct source {
 	struct backup_layer whole; /* the only layer of a whole file */
 	struct backup_merge merge;
 	struct buf data;
+	enum trust *volumes; /* by id - VOLUME_FIRST; NULL: no entry has needed them yet */
 };
 
 static int changed_late(const struct source *s, const struct backup_file *f, struct msg *m)
@@ -270,6 +273,51 @@ static int leave_out(struct source *s, struct damage d, struct msg *m)
 	return omit(s, d, m);
 }
 
+static enum trust evidence_of(const struct fs_tree_entry *e)
+{
+	const struct fs_attr *a = &e->attr;
+
+	if (!S_ISREG(a->mode) || e->link)
+		return a->ino & BACKUP_DEVICE_TRUSTED ? TRUST_PROVEN : TRUST_UNKNOWN;
+	if (a->data_id & BACKUP_DATA_UNTRUSTED)
+		return TRUST_LOST;
+	return volume_of(a->data_id) == volume_of(a->ino) ? TRUST_PROVEN : TRUST_UNKNOWN;
+}
+
+/* A volume's root comes before its files, and a selection may lack them all. */
+static int survey_volumes(struct source *s, struct msg *m)
+{
+	struct backup_reader r = {.file = s->r.file};
+	bool end = false;
+	int err = 0;
+
+	s->volumes = mem_must_alloc(VOLUME_IDS * sizeof(*s->volumes));
+	while (!err && (err = backup__next(&r, &end, m)) == 0 && !end) {
+		uint32_t id = r.omission.why ? 0 : volume_of(r.e.attr.ino);
+
+		if (id && evidence_of(&r.e) > s->volumes[id - VOLUME_FIRST])
+			s->volumes[id - VOLUME_FIRST] = evidence_of(&r.e);
+		err = backup__tick(s->selection->progress, 0, 0, m);
+	}
+	backup__reader_release(&r);
+	return err;
+}
+
+/* Privileges need a proof. But a volume without files stays an ordinary one. */
+static int judge(struct source *s, struct fs_tree_entry *e, struct msg *m)
+{
+	uint32_t id = volume_of(e->attr.ino);
+	enum trust trust;
+	int err;
+
+	if (!id || e->link || !fs_tree_needs_trust(e))
+		return 0;
+	err = s->volumes ? 0 : survey_volumes(s, m);
+	trust = s->volumes[id - VOLUME_FIRST];
+	e->untrusted = trust == TRUST_LOST || (trust == TRUST_UNKNOWN && !S_ISDIR(e->attr.mode));
+	return err;
+}
+
 static int take_entry(struct source *s, struct msg *m)
 {
 	struct fs_tree_entry e = s->r.e;
@@ -281,7 +329,10 @@ static int take_entry(struct source *s, struct msg *m)
 	s->selection->entries++;
 	s->selection->bytes += backup__data_bytes(&e);
 	e.depth -= s->depth;
-	return s->take ? s->take(s->ctx, &e, read_piece, s, m) : 0;
+	if (!s->take)
+		return 0;
+	err = judge(s, &e, m);
+	return err ? err : s->take(s->ctx, &e, read_piece, s, m);
 }
 
 static void tell_omission(const struct source *s, const char *path, enum fs_tree_flaw why)
@@ -380,7 +431,7 @@ int backup_each(struct backup_selection *sel, backup_entry_fn *take, void *ctx, 
 		if (f->bare)
 			return msg_set(m, ERR_INVAL, "%s is only the manifest of a backup",
 				       f->name);
-	sel->entries = sel->bytes = sel->left_out = 0;
+	sel->entries = sel->bytes = sel->left_out = sel->stripped = 0;
 	err = take_all(&s, m);
 	HASH_ITER(hh, s.omitted, o, next)
 	{
@@ -390,6 +441,7 @@ int backup_each(struct backup_selection *sel, backup_entry_fn *take, void *ctx, 
 	backup__reader_release(&s.r);
 	buf_release(&s.merge.memory);
 	buf_release(&s.data);
+	mem_free(s.volumes);
 	return err;
 }
 
@@ -436,6 +488,7 @@ int backup_restore(struct backup_selection *s, struct fs *fs, fs_ino dir, struct
 	err = backup_each(s, make_entry, k, m);
 	if (!err)
 		err = fs_tree_make_finish(k, m);
+	s->stripped = fs_tree_maker_stripped(k);
 	fs_tree_maker_free(k);
 	return err;
 }

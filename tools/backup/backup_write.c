@@ -154,14 +154,19 @@ static bool is_unchanged(const struct writing *w, const struct known *k,
 		k->data_version == timed_version(&e->attr));
 }
 
+static bool is_untrusted(const struct writing *w, uint64_t number)
+{
+	const struct kv_volumes *all = w->job->volumes;
+	uint32_t id = volume_of(number);
+
+	return all && id && !kv_volume_is_trusted(&all->of[id - VOLUME_FIRST]);
+}
+
 /* A tenant could claim the data that a deleted volume with the same id has in the base. But no
  * tenant writes bit 63, and the id of a volume that has had a writer never returns. */
 static uint64_t recorded_id(const struct writing *w, uint64_t data_id)
 {
-	const struct kv_volumes *all = w->job->volumes;
-	uint32_t id = volume_of(data_id);
-
-	return all && id && all->of[id - VOLUME_FIRST].had_writer ? data_id | 1ull << 63 : data_id;
+	return is_untrusted(w, data_id) ? data_id | BACKUP_DATA_UNTRUSTED : data_id;
 }
 
 /* The contents of @e, or earlier ones that can take a layer; otherwise NULL. */
@@ -306,6 +311,19 @@ static void put_record(struct writing *w, const struct fs_tree_entry *e,
 	backup__put_entry(&w->records, w->format, e, c);
 }
 
+/* tar cannot tell whose file it unpacks. */
+static int begin_member(struct writing *w, struct fs_tree_entry e, struct msg *m)
+{
+	struct buf kept = BUF_INIT;
+	int err;
+
+	if (e.untrusted && fs_tree_has_privileges(&e))
+		e = fs_tree_without_privileges(&e, &kept);
+	err = pax__begin(w->pax, &e, m);
+	buf_release(&kept);
+	return err;
+}
+
 static int put_whole(struct writing *w, const struct fs_tree_entry *e, struct msg *m)
 {
 	const struct backup_head *h = &w->job->head;
@@ -313,7 +331,7 @@ static int put_whole(struct writing *w, const struct fs_tree_entry *e, struct ms
 	int err = 0;
 
 	if (h->base ? e->run_count > 0 : !S_ISSOCK(e->attr.mode)) { /* tar has no sockets */
-		err = pax__begin(w->pax, e, m);
+		err = begin_member(w, *e, m);
 		if (!err && S_ISREG(e->attr.mode) && !e->link)
 			err = put_data(w, e, &c.place, m);
 	}
@@ -390,6 +408,9 @@ static int put_entry(struct writing *w, struct fs_tree_entry e, struct msg *m)
 	int err;
 
 	e.attr.data_id = recorded_id(w, e.attr.data_id);
+	e.untrusted = is_untrusted(w, e.attr.ino);
+	if (!e.untrusted && volume_of(e.attr.ino) && (S_ISCHR(e.attr.mode) || S_ISBLK(e.attr.mode)))
+		e.attr.ino |= BACKUP_DEVICE_TRUSTED;
 	if (!w->job->witnessed)
 		e.attr.data_version = timed_version(&e.attr);
 	if (!k || (!same && backup__data_bytes(&e) == backup__run_bytes(e.all_runs, e.all_run_count)))

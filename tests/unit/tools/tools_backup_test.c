@@ -268,7 +268,7 @@ FSC_CASE(a_tenant_inherits_no_data_from_before_its_grant)
 	fsc_file(m, top, "f", "text");
 	j.volumes = &volumes;
 	for (int i = 0; i < 4; i++) {
-		volumes.of[0].had_writer = i >= 2;
+		volumes.of[0] = (struct kv_volume){.root = top, .had_writer = i >= 2};
 		CHECK_OK(try_backup(j, "it", &f[i]));
 		CHECK_INT_EQ(f[i].head.stored_bytes, i % 2 ? 0 : 4);
 		j.base = &f[i];

@@ -7,6 +7,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/mono_clock.h"
+#include "fs/volume.h"
 #include "kv/snapshot_stamp.h"
 #include "kv/snapshots.h"
 #include "observe/health/status_size.h"
@@ -375,6 +376,8 @@ static int write_with_volumes(struct cli_session *s, struct backup_job *j, struc
 	struct kv_volumes *volumes = mem_must_alloc(sizeof(*volumes));
 	int err = kv_volumes_read(s->client, volumes);
 
+	for (uint32_t i = 0; !err && i < VOLUME_IDS; i++)
+		err = fs_volume_confirm(j->fs, &volumes->of[i]);
 	j->volumes = volumes;
 	err = err ? msg_set(m, err, "cannot list the volumes: %s", err_text(err)) : backup_write(j, m);
 	j->volumes = NULL;

@@ -67,6 +67,7 @@ static int tell_restored(struct backup_args *a, const struct backup_selection *m
 		printf(": restored %llu %s, %s of data\n", (unsigned long long)made->entries,
 		       made->entries == 1 ? "entry" : "entries", size);
 	}
+	omissions_tell_stripped(made->stripped);
 	rc = omissions_conclude(&a->omissions, &a->files[a->count - 1], rc);
 	if (a->refusals)
 		rc = cli_error(

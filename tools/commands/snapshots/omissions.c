@@ -56,3 +56,13 @@ void omissions_release(struct omissions *all)
 {
 	json_decref(all->list);
 }
+
+void omissions_tell_stripped(uint64_t count)
+{
+	if (count > 0)
+		cli_error(0,
+			  "warning: restored %llu %s without set-id bits, capabilities and device "
+			  "numbers, because a confined key may have written %s",
+			  (unsigned long long)count, count == 1 ? "file" : "files",
+			  count == 1 ? "it" : "them");
+}

@@ -19,5 +19,6 @@ json_t *omissions_json(const struct omissions *all, json_t *o);
 /* Prints the total. Returns the exit status of a command that would otherwise end with @rc. */
 int omissions_conclude(const struct omissions *all, const struct backup_file *f, int rc);
 void omissions_release(struct omissions *all);
+void omissions_tell_stripped(uint64_t count); /* of fs_tree_maker_stripped; silent for 0 */
 
 #endif

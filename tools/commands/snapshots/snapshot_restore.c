@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "observe/health/status_size.h"
 #include "tools/ask/interrupt.h"
+#include "tools/commands/snapshots/omissions.h"
 #include "tools/commands/snapshots/snapshot_trees.h"
 #include "tools/output/json_out.h"
 #include "tools/output/screen.h"
@@ -22,6 +23,7 @@ struct restoring {
 	struct msg why;
 	struct msg conflict; /* the first path */
 	bool out_of_memory;
+	uint64_t stripped;
 };
 
 /* ---- results ---- */
@@ -97,6 +99,7 @@ static int tell_success(struct restoring *r)
 	json_t *o;
 
 	progress_line_clear(&r->t.line);
+	omissions_tell_stripped(r->stripped);
 	if (r->a->o.json) {
 		o = json_pack("{s:s, s:s, s:I, s:I, s:I}", "outcome",
 			      r->how.dry_run ? "dry-run" : "committed", "snapshot", r->a->words[0],
@@ -255,9 +258,10 @@ static int ask(struct restoring *r)
 int snapshot_restore(struct cli_session *s, void *ctx)
 {
 	const struct snapshot_args *a = ctx;
-	struct restoring r = {.a = a,
-			      .target = a->to_key ? a->to_key : a->key,
-			      .how = {a->to_key, a->dry_run, {geteuid(), getegid(), 022}}};
+	struct restoring r = {
+		.a = a,
+		.target = a->to_key ? a->to_key : a->key,
+		.how = {a->to_key, a->dry_run, {geteuid(), getegid(), 022}, &r.stripped}};
 	int rc;
 
 	if (!r.how.dry_run && s->role < KV_ROLE_MOUNT)

@@ -60,13 +60,11 @@ static inline bool kv_site_is_standby(const struct kv_site *s)
 	return s->state == KV_SITE_STANDBY || s->state == KV_SITE_PROMOTING;
 }
 
-/* May all users enter @snap? A standby's recent steps stand for its live tree, so only the permissions
- * of their files count. */
+/* May all users enter @snap? A standby's latest step stands for its live tree, so only the
+ * permissions of its files count. An earlier one may show files that are private by now. */
 static inline bool kv_site_shows(const struct kv_site *s, const struct kv_snap *snap)
 {
-	bool is_recent = snap->kind == KV_SNAP_STEP || (snap->id && snap->id == s->latest_id);
-
-	return snap->published || (kv_site_is_standby(s) && is_recent);
+	return snap->published || (kv_site_is_standby(s) && snap->id && snap->id == s->latest_id);
 }
 
 const char *kv_site_state_name(enum kv_site_state state);
@@ -106,6 +104,8 @@ int kv_site_leader_report(struct kv_client *c, struct buf *out, struct msg *m);
 /* Finds the latest step. With @keeps, it does not expire while this client's session lasts; that
  * needs the role mirror or admin. ERR_INVAL: the store is no standby; ERR_NOT_FOUND. */
 int kv_site_find_latest(struct kv_client *c, bool keeps, struct kv_snap *out, struct msg *m);
+/* As kv_snap_find. On a standby, "latest" names the latest step. */
+int kv_site_find_snap(struct kv_client *c, const char *name, struct kv_snap *out, struct msg *m);
 /* The snapshot that has @id, and can be read. ERR_NOT_FOUND, also if it is broken or being dropped. */
 int kv_snap_find_id(struct kv_client *c, uint64_t id, struct kv_snap *out, struct msg *m);
 /* Does some group lack the snapshot @id, which may be 0? The catalog learns of that only later. */

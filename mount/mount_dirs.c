@@ -18,7 +18,7 @@
 #include "mount/dentries/mount_dentries.h"
 #include "mount/handover/mount_saved.h"
 #include "mount/handover/mount_takeover.h"
-#include "mount/views/mount_views.h"
+#include "mount/views/mount_steps.h"
 
 #define POSITIONS_MAX (1u << 20) /* of one open directory; what comes behind has its own 63 bits */
 #define POSITIONS_MIN 64u
@@ -93,6 +93,7 @@ void mount__opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	d = mount__dir_new(file, fi->flags);
 	d->names_control = fi->flags == O_RDONLY && ino == mt->top && !mount__view();
 	fi->fh = mount__handle_new(mount__request(), HANDOVER_DIR, node, fi->flags, d);
+	mount__step_opened(fi->fh);
 	fi->cache_readdir = 0;
 	mount__dir_locks_watch(mt);
 	if (fuse_reply_open(req, fi) != 0)

@@ -252,6 +252,13 @@ int kv_snap_find_id(struct kv_client *c, uint64_t id, struct kv_snap *out, struc
 	return err ? msg_set(m, err, "the snapshot of the mirror is deleted or broken") : 0;
 }
 
+int kv_site_find_snap(struct kv_client *c, const char *name, struct kv_snap *out, struct msg *m)
+{
+	int err = strcmp(name, "latest") == 0 ? kv_site_find_latest(c, false, out, m) : ERR_INVAL;
+
+	return err == ERR_INVAL ? kv_snap_find(c, name, out, m) : err;
+}
+
 static int survey_in_time(struct kv_client *c, struct snap_survey *s)
 {
 	uint64_t deadline_ns = kv__deadline(c), backoff = BACKOFF_NS_MIN;

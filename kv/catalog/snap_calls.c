@@ -425,9 +425,10 @@ int kv_snap_publish(struct kv_client *c, const char *name, bool published, struc
 	err = kv__snap_name_is_valid(name) ? kv__snap_edit(c, name, kv__deadline(c), set_published, &p)
 					   : ERR_NOT_FOUND;
 	if (p.is_step)
-		return msg_set(m, err,
-			       "a standby shows its recent steps to all users; `paxfs mirror keep` "
-			       "makes a step private once a newer one has finished");
+		return msg_set(
+			m, err,
+			"a standby shows its latest step to all users, until a newer one has "
+			"finished");
 	return err == ERR_STALE ? explain_broken(m, name) : kv__snap_explain(m, err, name);
 }
 

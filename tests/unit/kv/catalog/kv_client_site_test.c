@@ -178,8 +178,8 @@ STORY(a_kept_step_has_its_new_name_and_stays)
 	commit("one");
 	commit("two");
 	CHECK_OK(kv_snap_find(k.client, "one", &s, &m));
-	CHECK_ERR(kv_snap_publish(k.client, "one", false, &m), ERR_PERM);
-	CHECK_CONTAINS(m.text, "mirror keep");
+	CHECK_ERR(kv_snap_publish(k.client, "two", false, &m), ERR_PERM);
+	CHECK_CONTAINS(m.text, "latest step");
 	CHECK_ERR(kv_site_keep(k.client, &s, "two", &m), ERR_EXISTS);
 	CHECK_ERR(kv_site_keep(k.client, &s, "a/b", &m), ERR_INVAL);
 	CHECK_OK(kv_site_keep(k.client, &s, "good", &m));

@@ -137,7 +137,7 @@ static int run_at_snapshot(struct serve_seat *seat, struct fs_answer *a)
 	struct kv_snap snap;
 	struct fs *fs = NULL;
 	struct msg m;
-	int err = kv_snap_find(s->client, seat->request.snapshot, &snap, &m);
+	int err = kv_site_find_snap(s->client, seat->request.snapshot, &snap, &m);
 
 	if (!err && !snap.published)
 		err = kv_site_get(s->client, &site, &m);

@@ -37,7 +37,7 @@ int snapshot_open(struct cli_session *s, const char *name, struct snapshot_tree 
 	struct fs_backend backend;
 	struct kv_snap snap;
 	struct msg m = {""};
-	int err = kv_snap_find(s->client, name, &snap, &m);
+	int err = kv_site_find_snap(s->client, name, &snap, &m);
 
 	out->fs = NULL;
 	if (err)

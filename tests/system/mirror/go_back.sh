@@ -51,8 +51,10 @@ test_the_role_user_reads_steps_and_later_the_live_tree() {
 	step
 	plain=$(latest_step)
 	step
-	listed ".snapshots[] | select(.name == \"$plain\").published"
-	as_user get projects/plan --at "$plain" | grep good
+	listed ".snapshots[] | select(.name == \"$plain\").published | not"
+	refuses 1 'no published snapshot' as_user get projects/plan --at "$plain"
+	as_user get projects/plan --at latest | grep good
+	as_user get projects/plan --at "$(latest_step)" | grep good
 	refuses 1 'name a step with --at' as_user get projects/plan
 	at b mirror keep "$plain" kept
 	refuses 1 'no published snapshot' as_user get projects/plan --at kept

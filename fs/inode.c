@@ -264,7 +264,7 @@ static int add_known(struct fs_op *op, struct fs_change *c)
 static bool chown_drops_setgid(const struct fs_change *c, const struct fs_writer *w)
 {
 	return c->set & FS_SET_OWNERS && w && w->acts_as_owner && w->uid == c->known.uid &&
-	       c->known.type != FS_T_DIR && c->known.perm & S_ISGID &&
+	       !w->groups_unknown && c->known.type != FS_T_DIR && c->known.perm & S_ISGID &&
 	       !w->in_group(w->ctx, c->known.gid);
 }
 

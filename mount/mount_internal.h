@@ -121,6 +121,7 @@ struct mount {
 	struct mount_lock_user *lock_users; /* mount_locks.c */
 	struct mount_fence *fence;	    /* mount_fence.h */
 	struct mount_root root;
+	uint32_t root_uid;     /* that the kernel has; the root has no mount_inode */
 	bool shows_privileges; /* of all files: mount_privileges.c */
 	struct mount_metrics metrics;
 	struct { /* mount_pins.c */
@@ -232,6 +233,7 @@ struct mount_request {
 	bool large;	     /* mem is one of the large buffers */
 	uint32_t pretended;  /* the opcode of a replayer's request; else 0 */
 	bool kills_setgid;   /* a SETXATTR, by the kernel's judgement of its caller */
+	bool owner_is_old;   /* the kernel has judged this call by a former owner: mount_rights.c */
 	uint32_t trusted_volume; /* its files may give privileges in this answer; or 0 */
 	uint64_t serial;	 /* this and the next: mount_late.c */
 	uint64_t writes_back;	 /* pages of this node; or 0 */
@@ -491,7 +493,7 @@ struct mount_inode {
 			uint32_t settled_s; /* its name gets no timeout before this time */
 		};
 	};
-	uint32_t mode, uid, gid;     /* that the kernel has; mode 0: unknown */
+	uint32_t mode, uid, gid;     /* that the kernel has; mode 0: unknown. Any type has `uid` */
 	bool filled;	  /* the kernel may have pages */
 	bool uncopied;	  /* some were filled while nobody could change them through a mapping */
 	bool of_view;	  /* it is part of a mount_node */

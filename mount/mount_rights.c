@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/err.h"
+#include "mount/cache/mount_pages.h"
 #include "mount/mount_calls.h"
 #include "mount/mount_ids.h"
 
@@ -43,25 +45,72 @@ static const struct fs_powers *powers_of(struct fs_caller *c)
 	return &r->powers;
 }
 
-/* Below another user namespace, overlayfs may have capabilities that the thread lacks. */
+/* ---- chmod, chown and utimes: the kernel has judged them by the owner that it saw last ---- */
+
+void mount__rights_tell_owner(const struct fs_attr *a)
+{
+	struct mount *mt = mount__request()->mount;
+	struct mount_inode *e;
+
+	if (mount__view())
+		return;
+	if (a->ino == mt->top) {
+		mt->root_uid = a->uid;
+		return;
+	}
+	e = mount__inode_find(mt->inodes, a->ino);
+	if (e && e->uid != a->uid) {
+		e->uid = a->uid;
+		e->mode = 0; /* the kernel may ignore this answer */
+	}
+}
+
+static bool kernel_knows_owner(const struct mount_request *r, uint32_t owner)
+{
+	const struct fuse_in_header *h = r->buf.mem;
+	const struct mount_inode *e = mount__inode_find(r->mount->inodes, h->nodeid);
+
+	return h->nodeid == r->mount->top ? r->mount->root_uid == owner : e && e->uid == owner;
+}
+
+/* Where /proc cannot decide, the kernel's verdict stands if it was about the right owner. Below
+ * another user namespace, overlayfs may have capabilities that the thread lacks. */
 static bool acts_as_owner(void *ctx, uint32_t owner)
 {
-	const struct fuse_in_header *h = mount__request()->buf.mem;
+	struct mount_request *r = mount__request();
+	const struct fuse_in_header *h = r->buf.mem;
 	uint64_t capabilities;
 	enum mount_powers powers = mount__caller_powers(&capabilities, NULL);
+	bool has_id = h->uid != FS_NO_ID;
 
 	(void)ctx;
-	if (powers == POWERS_HIDDEN)
+	r->owner_is_old = false;
+	if (capabilities & (1u << CAP_FOWNER | 1u << CAP_CHOWN))
 		return true;
-	if (powers == POWERS_ELSEWHERE)
-		return mount__id_inside((pid_t)h->pid, "uid_map", owner) != FS_NO_ID;
-	return capabilities & (1u << CAP_FOWNER | 1u << CAP_CHOWN);
+	if (has_id && powers == POWERS_KNOWN)
+		return false;
+	if (has_id && powers == POWERS_ELSEWHERE &&
+	    mount__id_inside((pid_t)h->pid, "uid_map", owner) == FS_NO_ID)
+		return false;
+	r->owner_is_old = !kernel_knows_owner(r, owner);
+	return !r->owner_is_old;
 }
 
 void mount__rights_of_owner(struct fs_writer *w)
 {
-	if (w->uid != 0 && w->uid != FS_NO_ID && mount__caller_pid() && !mount__view())
+	if (w->uid != 0 && !mount__view())
 		w->acts_as_owner = acts_as_owner;
+}
+
+/* After ESTALE, the kernel looks a path up and judges the call again. */
+int mount__rights_refusal(fs_ino ino, int err)
+{
+	const struct mount_request *r = mount__request();
+
+	if (err != ERR_PERM || !r->owner_is_old)
+		return err;
+	(void)mount__pages_refresh(r->mount, ino);
+	return ERR_CONFLICT;
 }
 
 /* No name is empty. */

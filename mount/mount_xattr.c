@@ -58,7 +58,7 @@ void mount__setxattr(fuse_req_t req, fuse_ino_t ino, const char *name, const cha
 	f |= flags & 1 ? FS_XATTR_CREATE : 0;  /* XATTR_CREATE */
 	f |= flags & 2 ? FS_XATTR_REPLACE : 0; /* XATTR_REPLACE */
 	err = fs_setxattr_by(fs, ino, slice_str(name), slice_of(value, size), f, &w);
-	mount__reply_err(req, err);
+	mount__reply_err(req, mount__rights_refusal(ino, err));
 }
 
 static void reply_xattr(fuse_req_t req, int err, const struct buf *b, size_t size)
@@ -202,5 +202,5 @@ void mount__removexattr(fuse_req_t req, fuse_ino_t ino, const char *name)
 		p->showed_capability = false;
 		p->lost_privileges = true;
 	}
-	mount__reply_err(req, err);
+	mount__reply_err(req, mount__rights_refusal(ino, err));
 }

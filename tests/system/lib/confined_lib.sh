@@ -30,12 +30,12 @@ small_volume() { # small_volume NAME MIB: in $MNT
 }
 lift_quota() { [ ! -e "$T/quota" ] || { rm "$T/quota" && "$PAXFS" volume set "$VOLUME" --quota 0 -e "$(store_endpoints)"; }; }
 
-# The mount of `local up` is always trusted. This one takes its place, with its log and pid file.
+# The mount of `local up` is always trusted. This one takes its place, with its log, pid file and flags.
 confined_mount() {
 	mkdir -p "$MNT"
 	: >"$T/mounted"
 	PAXFS_KEY_FILE=$(mount_key) setsid -f "$PAXFS" mount -f "$(store_endpoints)" "$MNT" --ready-fd 4 \
-		-o "metrics=127.0.0.1:0${MOUNT_OPTIONS:+,$MOUNT_OPTIONS}" 4>"$T/mounted" \
+		-o "suid,dev,metrics=127.0.0.1:0${MOUNT_OPTIONS:+,$MOUNT_OPTIONS}" 4>"$T/mounted" \
 		</dev/null >>"$T/data/mount.log" 2>&1 3>&- 5>&- 6>&- 7>&- 8>&- 9>&-
 	until_true 60 test -s "$T/mounted"
 	pgrep -of "^$PAXFS mount -f [^ ]* $MNT " >"$T/data/mount.pid"

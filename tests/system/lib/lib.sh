@@ -134,8 +134,10 @@ kill_node() { # kill_node ID [SIGNAL]
 }
 restart_nodes() { "$PAXFS" local up --data "$T/data" >/dev/null && { ! confined || confined_mount_revive; }; }
 second_mount() {
+	local options=${MOUNT_OPTIONS:-}
+	! confined || options=suid,dev${options:+,$options}
 	mkdir -p "$MNT2"
-	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$EP" "$MNT2" ${MOUNT_OPTIONS:+-o "$MOUNT_OPTIONS"}
+	PAXFS_KEY_FILE=$(mount_key) "$PAXFS" mount "$EP" "$MNT2" ${options:+-o "$options"}
 }
 mount_metrics() { # the address of $MNT's metrics
 	if confined; then

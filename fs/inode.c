@@ -239,17 +239,35 @@ static uint16_t without_suid(uint16_t perm)
 	return perm & (uint16_t)~S_ISUID;
 }
 
-/* The conditions, and what changes beside the record's fields. */
+static bool keeps_permissions(const struct fs_change *c)
+{
+	struct fs_inode after = c->known;
+
+	fs__change_apply(&after, c, 0);
+	return after.perm == c->known.perm && after.uid == c->known.uid &&
+	       after.gid == c->known.gid &&
+	       !(c->set & FS_SET_OWNERS && c->known.xattrs & FS_HAS_CAPABILITY);
+}
+
+/* The conditions, and what changes beside the record's fields. Permissions that stay as they are
+ * leave `set`: a new permission version would make each transaction below a directory conflict. */
 static int add_known(struct fs_op *op, struct fs_change *c)
 {
 	if (!changes_permissions(c->set)) {
 		fs__if_inode_exists(op, c->ino);
 		return 0;
 	}
-	if (c->set & FS_KILL_SUID && !(c->set & FS_SET_MODE)) {
-		c->killed = without_suid(c->known.perm);
+	c->killed = without_suid(c->known.perm);
+	if (keeps_permissions(c)) {
 		fs__if_inode_u64(op, c->ino, FS_F_PERM, c->known.perm);
+		fs__if_inode_u64(op, c->ino, FS_F_UID, c->known.uid);
+		fs__if_inode_u64(op, c->ino, FS_F_GID, c->known.gid);
+		fs__if_inode_u64(op, c->ino, FS_F_XATTRS, c->known.xattrs);
+		c->set &= ~(unsigned)FS_SET_PERMISSIONS;
+		return 0;
 	}
+	if (c->set & FS_KILL_SUID && !(c->set & FS_SET_MODE))
+		fs__if_inode_u64(op, c->ino, FS_F_PERM, c->known.perm);
 	if (c->set & (FS_SET_UID | FS_SET_GID))
 		fs__add_capability_kill(op, c->ino, &c->known);
 	else

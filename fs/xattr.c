@@ -56,6 +56,7 @@ struct change {
 	bool chmods;	     /* an access list sets the permission bits... */
 	uint16_t mode;	     /* ... to these, of 0777 */
 	uint16_t perm;	     /* all of them, after the change */
+	bool same_acl;	     /* the inode has this ACL already, or lacks the one that goes */
 	struct fs_inode rec; /* as known */
 };
 
@@ -77,6 +78,21 @@ static uint8_t marks_after(const struct change *c)
 	return c->store ? c->rec.xattrs | FS_HAS_XATTRS | mark : c->rec.xattrs & (uint8_t)~mark;
 }
 
+/* Sets `same_acl`. May read the ACL, and `rec` with it. */
+static int compare_acl(struct fs *fs, struct change *c)
+{
+	struct buf stored = BUF_INIT;
+	int err = 0;
+
+	if (is_acl(c->kind) && c->store && c->rec.xattrs & kind_mark[c->kind])
+		err = fs__xattr_read(fs, c->ino, c->name, &c->rec, &stored);
+	c->same_acl = is_acl(c->kind) && marks_after(c) == c->rec.xattrs &&
+		      perm_after(c) == c->rec.perm &&
+		      (!c->store || slice_eq(buf_slice(&stored), c->value));
+	buf_release(&stored);
+	return err;
+}
+
 /* What the record must still be like. */
 static void add_state(struct fs_op *op, const struct change *c)
 {
@@ -88,6 +104,8 @@ static void add_state(struct fs_op *op, const struct change *c)
 		fs__if_inode_u64(op, c->ino, FS_F_PERM, c->rec.perm);
 	if (c->chmods && c->writer)
 		fs__if_inode_u64(op, c->ino, FS_F_GID, c->rec.gid);
+	if (c->same_acl && c->store)
+		fs__if_inode_u64(op, c->ino, FS_F_PERM_VERSION, c->rec.perm_version);
 }
 
 static void add_attribute(struct fs_op *op, const struct change *c)
@@ -112,7 +130,7 @@ static void add_record(struct fs_op *op, struct change *c)
 		fs__set_inode(op, c->ino, FS_F_XATTRS, marks_after(c));
 	if (c->perm != c->rec.perm)
 		fs__set_inode(op, c->ino, FS_F_PERM, c->perm);
-	if (is_acl(c->kind))
+	if (is_acl(c->kind) && !c->same_acl)
 		fs__set_inode_now(op, c->ino, FS_F_PERM_VERSION);
 	fs__touch_ctime(op, c->ino);
 }
@@ -127,7 +145,7 @@ static int changed(struct fs_op *op, struct change *c)
 	if (c->chmods)
 		c->rec.perm = c->perm;
 	c->rec.xattrs = marks_after(c);
-	if (is_acl(c->kind))
+	if (is_acl(c->kind) && !c->same_acl)
 		c->rec.perm_version = op->r.stamp;
 	(void)fs__touched(&c->rec.ctime_ns, op->r.stamp);
 	fs__hint_inode_set(op->fs, c->ino, &c->rec);
@@ -141,15 +159,18 @@ static int try_change(struct fs_op *op, struct change *c)
 	int err;
 
 	fs__op_reset(op);
-	err = fs__if_writer_may_set(op, c->writer, is_acl(c->kind) ? FS_SET_MODE : 0, NULL, c->ino,
-				    &c->rec);
+	err = compare_acl(op->fs, c);
+	if (!err)
+		err = fs__if_writer_may_set(op, c->writer, is_acl(c->kind) ? FS_SET_MODE : 0, NULL,
+					    c->ino, &c->rec);
 	if (err)
 		return err;
 	add_state(op, c);
 	state_conds = op->m.cond_count;
 	fs__key_inode(&k, c->ino);
 	txn_get(&op->m, fs__key_slice(&k));
-	add_attribute(op, c);
+	if (!c->same_acl)
+		add_attribute(op, c);
 	add_record(op, c);
 	err = fs__op_exec(op);
 	if (!err)

@@ -191,7 +191,7 @@ int fs__if_writer_may_set(struct fs_op *op, const struct fs_writer *w, unsigned 
 	return 0;
 }
 
-/* Each chmod raises the version, even to the same mode, so a retry compares the values. Only the
+/* A mode can change and come back, so a retry compares the values. Only the
  * version covers an ACL. */
 void fs__if_permissions(struct fs_op *op, fs_ino ino, const struct fs_inode *rec)
 {

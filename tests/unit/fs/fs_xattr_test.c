@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "fs/rights/acl.h"
 #include "tests/lib/fs_case.h"
 
 #define ROOT FS_ROOT_INO
@@ -312,6 +313,67 @@ FSC_CASE(an_acl_is_a_change_of_permissions)
 	CHECK_TRUE(after.perm_version != before.perm_version);
 }
 
+static uint64_t perm_version(struct fsx_mount *m, fs_ino ino)
+{
+	struct fs_inode rec;
+	struct fs_key k;
+
+	fs__key_inode(&k, ino);
+	CHECK_OK(fs__inode_decode(buf_slice(&fsx_find(m->x, fs__key_slice(&k))->value), &rec));
+	return rec.perm_version;
+}
+
+/* user::rwx, user:7:@rights, group::r-x, mask::r-x, other::r-x */
+static int set_acl(struct fsx_mount *m, fs_ino ino, char rights)
+{
+	char acl[] = "\2\0\0\0\1\0\7\0\377\377\377\377\2\0?\0\7\0\0\0\4\0\5\0\377\377\377\377"
+		     "\20\0\5\0\377\377\377\377\40\0\5\0\377\377\377\377";
+
+	acl[14] = rights;
+	return fs_setxattr(m->fs, ino, slice_str(FS_X_ACL_ACCESS), slice_of(acl, sizeof(acl) - 1),
+			   0);
+}
+
+FSC_CASE(the_same_permissions_keep_their_version)
+{
+	fs_ino d = fsc_mkdir(m, ROOT, "d");
+	struct fs_attr same;
+	uint64_t version;
+
+	CHECK_OK(set_acl(m, d, 5));
+	same = fsc_attr(m, d);
+	version = perm_version(m, d);
+	m->x->now_ns += NS_PER_S;
+	CHECK_OK(fs_setattr(m->fs, d, FS_SET_MODE | FS_SET_OWNERS, &same, NULL));
+	CHECK_OK(set_acl(m, d, 5));
+	CHECK_OK(fs_removexattr(m->fs, d, slice_str(FS_X_ACL_DEFAULT)));
+	CHECK_U64_EQ(perm_version(m, d), version);
+	CHECK_TRUE(fsc_attr(m, d).ctime_ns > same.ctime_ns);
+	CHECK_OK(set_acl(m, d, 4));
+	CHECK_TRUE(perm_version(m, d) != version);
+}
+
+/* Each call looks like no change to a mount that has missed the other one's. */
+FSC_CASE(old_knowledge_drops_no_change_of_permissions)
+{
+	struct fsx_mount *n = fsx_mount(m->x);
+	fs_ino d = fsc_mkdir(m, ROOT, "d");
+	struct fs_attr ours = fsc_attr(m, d), theirs = {.mode = 0700, .uid = 8, .gid = 9};
+	const unsigned fields[] = {FS_SET_MODE, FS_SET_UID, FS_SET_GID};
+
+	for (size_t i = 0; i < 3; i++) {
+		struct fs_attr now;
+
+		CHECK_OK(fs_setattr(n->fs, d, fields[i], &theirs, NULL));
+		CHECK_OK(fs_setattr(m->fs, d, fields[i], &ours, NULL));
+		now = fsc_attr(n, d);
+		CHECK_TRUE(now.mode == ours.mode && now.uid == ours.uid && now.gid == ours.gid);
+	}
+	CHECK_OK(set_acl(n, d, 5));
+	CHECK_OK(fs_removexattr(m->fs, d, slice_str(FS_X_ACL_ACCESS)));
+	CHECK_ERR(get_err(n, d, slice_str(FS_X_ACL_ACCESS)), ERR_NO_DATA);
+}
+
 FSC_CASE(seen_by_the_other_mount)
 {
 	struct fsx_mount *n = fsx_mount(m->x);
@@ -344,6 +406,8 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_list_that_is_too_long),
 	CHECK_TEST(of_every_kind_of_file),
 	CHECK_TEST(an_acl_is_a_change_of_permissions),
+	CHECK_TEST(the_same_permissions_keep_their_version),
+	CHECK_TEST(old_knowledge_drops_no_change_of_permissions),
 	CHECK_TEST(seen_by_the_other_mount),
 };
 CHECK_MAIN(tests)

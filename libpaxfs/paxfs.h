@@ -40,7 +40,7 @@ const char *paxfs_strerror(int result);
 
 struct paxfs_txn;
 
-#define PAXFS_TOUCH 1u /* changed files get the time of the commit */
+#define PAXFS_TOUCH 1u /* changed files get the time of the commit as mtime, too */
 
 /* Sets *@txn to a handle for paxfs_free(), or to NULL on failure. @flags: 0 or PAXFS_TOUCH. */
 int paxfs_begin(const char *mount, unsigned flags, struct paxfs_txn **txn);

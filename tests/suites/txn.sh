@@ -64,8 +64,9 @@ checkout() {
 	step repo 'git -C repo checkout -q two'
 	git -C "$B/repo" fsck --full --strict
 }
-status_hashes_nothing() { # the index has each file's inode, size and times as they are now
+status_hashes_nothing() { # once the first one has noted the ctimes of the commit
 	cd "$B/repo"
+	[ -z "$(git status --porcelain)" ]
 	git diff-files --quiet
 	# git itself reads files again that are as new as its index.
 	touch -d '+1 minute' .git/index

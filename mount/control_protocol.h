@@ -7,10 +7,11 @@
  *     txn/ID/root     the view's root directory
  *     snapshots/NAME  the root directory of a snapshot
  *
- * A client writes one request with one write(2), and reads records up to "end". The request runs in the
- * background meanwhile. A read waits for the next record, returns whole ones, and needs a buffer of
- * CONTROL_READ_MIN bytes. Requests and records end with NUL. Spaces separate their fields; the last one
- * may contain any other byte. A path that is too long for a record loses its beginning to "...".
+ * A client writes one request with one write(2), and reads records up to "end". The request runs in
+ * the background meanwhile. A read waits for the next record, returns whole ones, and needs a
+ * buffer of CONTROL_READ_MIN bytes. Requests and records end with NUL. Spaces separate their
+ * fields; the last one may contain any other byte. A path that is too long for a record loses its
+ * beginning to "...".
  *
  *     request            records
  *     version N          version    N: the highest that the client knows
@@ -18,9 +19,11 @@
  *     begin kept LABEL   view       it stays until commit, abort or the end of the mount
  *     list               view...    those of the caller; root gets all
  *     diff ID            change...
- *     regrouped ID       group...   since version 2
+ *     regrouped ID       group... exposed... acl...     since version 2
+ *     groups ID                     writes the sender's gid_map: its gid and its groups, unchanged
+ *     guard ID                      from now on, errors of the doomed view wait; fails if one does
  *     validate ID        conflict... progress...
- *     touch ID                      its commit gives changed files its own time; since version 2
+ *     touch ID                      its commit gives changed files its own mtime; since version 2
  *     commit ID          conflict... progress...    ends the view, unless the error is BUSY
  *     abort ID
  *
@@ -30,15 +33,19 @@
  *     from PATH          the old name of the rename that follows
  *     change KIND TYPE PATH       KIND: A, M, D or R; TYPE: d for a directory, else f
  *     group GID COUNT PATH        new files of another group have replaced so many of this one
- *     conflict WHY PATH           WHY: changed or locked
- *     unchanged                   follows the conflicts of a view that has only read
- *     progress DONE TOTAL
- *     end ERROR TEXT              ERROR: the number of a code of base/err.h, 0 for success; TEXT: one
- *                                 sentence for the user that says what to do, or empty
+ *     exposed GID COUNT PATH      after "groups" has failed: so many of those grant more than
+ * before acl GID COUNT PATH          after "groups": so many grant more, because they lost their
+ * ACL conflict WHY PATH           WHY: changed or locked unchanged                   follows the
+ * conflicts of a view that has only read progress DONE TOTAL end ERROR TEXT              ERROR: the
+ * number of a code of base/err.h, 0 for success; TEXT: one sentence for the user that says what to
+ * do, or empty
  *
- * A mount of version 1 answers "version" with USAGE, as all mounts answer an unknown request. A client
- * that does not ask gets version 1. Clients skip unknown records. From version 2, the process that
- * asked owns the channel: when it closes the file, held views end though children still have copies.
+ * A mount of version 1 answers "version" with USAGE, as all mounts answer an unknown request. A
+ * client that does not ask gets version 1. Clients skip unknown records. From version 2, the
+ * process that asked owns the channel: when it closes the file, held views end though children
+ * still have copies.
+ *
+ * Mounts of 0.7.0 do not know "groups" and "guard". mount/views/README.md explains them.
  *
  * A view's root has no control directory, and answers ENODATA for CONTROL_XATTR. A held view has an
  * empty directory of that name, as a mount point. Any other view has a symlink to the control
@@ -50,7 +57,8 @@
  * may be repeated; it returns 0 when no request runs. Numbers are decimal, and ERROR has no sign.
  *
  * Only its owner and root may use a view; for others there is none (NOT_FOUND). Closing a channel
- * interrupts a commit that is not decided yet. So does "abort" on another channel, which gives BUSY.
+ * interrupts a commit that is not decided yet. So does "abort" on another channel, which gives
+ * BUSY.
  */
 #ifndef PAXFS_MOUNT_CONTROL_PROTOCOL_H
 #define PAXFS_MOUNT_CONTROL_PROTOCOL_H
@@ -69,5 +77,12 @@
  * in decimal, then its present path in the store, as in "1234/a/b". Reading it needs no permission.
  */
 #define SUBDIR_XATTR "system.paxfs.subdir"
+
+/* Each file has this unlisted attribute: the cluster's id in hexadecimal, a space, and a TREE_
+ * word. Reading it needs neither a permission nor the store. Mounts of 0.7.0 answer EOPNOTSUPP. */
+#define TREE_XATTR "system.paxfs.tree"
+#define TREE_LIVE  "live"
+#define TREE_TXN   "txn"   /* also after its end */
+#define TREE_OTHER "other" /* a snapshot, or the control directory */
 
 #endif

@@ -51,10 +51,17 @@ int fs_view_diff(struct fs_view *v, fs_view_change_fn *fn, void *ctx);
 
 #define FS_VIEW_GROUPS_MAX 16u /* that are reported */
 
+enum fs_view_loss { /* of a file that the view has replaced by a new one */
+		    FS_VIEW_LOST_GROUP,
+		    FS_VIEW_EXPOSED,  /* the same, and the new group gets a right that others lacked
+				       */
+		    FS_VIEW_LOST_ACL, /* that the view had read; the same mode without it grants
+					 somebody more */
+};
 typedef void fs_view_group_fn(void *ctx, uint32_t gid, uint64_t count, const char *path);
-/* Calls @fn for each group whose files the view has replaced by new ones of another group, with
- * their number and the path of one. Otherwise as fs_view_diff. */
-int fs_view_regrouped(struct fs_view *v, fs_view_group_fn *fn, void *ctx);
+/* Calls @fn for each group whose files have that @loss, with their number and the path of one.
+ * Otherwise as fs_view_diff. */
+int fs_view_regrouped(struct fs_view *v, enum fs_view_loss loss, fs_view_group_fn *fn, void *ctx);
 
 #define FS_VIEW_CONFLICTS_MAX 20u /* paths that are reported */
 
@@ -69,8 +76,8 @@ struct fs_view_report { /* neither function may block; both may be NULL */
  * with paths; why it is doomed; errors of the store. */
 int fs_view_validate(struct fs_view *v, const struct fs_view_report *r);
 
-/* The commit will give its own time to all that the view has changed: as ctime, and as mtime where
- * the contents or the mtime are new. Otherwise files keep the times that the view showed. */
+/* A commit gives its own time as ctime to all that the view has changed. After this call, it also
+ * gives it as mtime where the contents or the mtime are new. */
 void fs_view_touch(struct fs_view *v);
 
 /* Ends the view, whatever the result: calls that have not changed it yet fail with ERR_STALE.

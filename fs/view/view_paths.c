@@ -2,6 +2,7 @@
  * name, so its dentries say all. */
 #include <stdlib.h>
 
+#include "fs/rights/acl.h"
 #include "fs/view/view_internal.h"
 
 #define PATH_BYTES 4096u /* then "..." stands for the rest; a doomed view may even have a cycle */
@@ -263,7 +264,7 @@ int fs_view_diff(struct fs_view *v, fs_view_change_fn *fn, void *ctx)
 	return err;
 }
 
-/* ---- files that lose their group ---- */
+/* ---- files that lose their group or ACL ---- */
 
 struct regrouped {
 	struct {
@@ -272,7 +273,40 @@ struct regrouped {
 		struct fs_key name; /* of the first */
 	} groups[FS_VIEW_GROUPS_MAX];
 	uint32_t count;
+	enum fs_view_loss loss;
 };
+
+/* Does the mode @perm alone grant a right that the ACL of @ino denied? */
+static bool acl_denied_more(struct fs_view *v, fs_ino ino, uint16_t perm)
+{
+	const struct txn_entry *e;
+	struct fs_acl acl;
+	struct fs_key k;
+
+	fs__key_xattr(&k, ino, slice_str(FS_X_ACL_ACCESS));
+	e = txn_overlay_find(v->overlay, fs__key_slice(&k));
+	if (!e || !e->base_version || fs__acl_decode(e->base, &acl) != 0)
+		return false;
+	for (const struct fs_acl_entry *x = acl.e; x < acl.e + acl.count; x++) {
+		bool named = x->tag == FS_ACL_USER || x->tag == FS_ACL_GROUP;
+		unsigned granted = x->tag == FS_ACL_GROUP_OBJ ? perm >> 3 : named ? perm : 0;
+
+		if (granted & ~x->perm & 07)
+			return true;
+	}
+	return false;
+}
+
+static bool has_loss(struct fs_view *v, enum fs_view_loss loss, fs_ino old,
+		     const struct fs_inode *was, const struct fs_inode *now)
+{
+	if (loss == FS_VIEW_LOST_ACL)
+		return was->perm == now->perm && !(now->xattrs & FS_HAS_ACCESS_ACL) &&
+		       acl_denied_more(v, old, now->perm);
+	return was->gid != now->gid &&
+	       (loss == FS_VIEW_LOST_GROUP ||
+		(now->type != FS_T_SYMLINK && now->perm >> 3 & ~was->perm & 07));
+}
 
 static void note_regrouped(struct fs_view *v, void *ctx, const struct txn_entry *e)
 {
@@ -287,7 +321,8 @@ static void note_regrouped(struct fs_view *v, void *ctx, const struct txn_entry 
 	old = view__inode(v, dentry_of(e->base).ino);
 	made = view__inode(v, dentry_of(e->value).ino);
 	if (!old || !made || made->base_version || fs__inode_decode(old->base, &was) != 0 ||
-	    fs__inode_decode(made->value, &now) != 0 || was.gid == now.gid)
+	    fs__inode_decode(made->value, &now) != 0 ||
+	    !has_loss(v, r->loss, dentry_of(e->base).ino, &was, &now))
 		return;
 	while (i < r->count && r->groups[i].gid != was.gid)
 		i++;
@@ -297,9 +332,9 @@ static void note_regrouped(struct fs_view *v, void *ctx, const struct txn_entry 
 	fs__key_bytes(&r->groups[i].name, e->key);
 }
 
-int fs_view_regrouped(struct fs_view *v, fs_view_group_fn *fn, void *ctx)
+int fs_view_regrouped(struct fs_view *v, enum fs_view_loss loss, fs_view_group_fn *fn, void *ctx)
 {
-	struct regrouped r = {.count = 0};
+	struct regrouped r = {.loss = loss};
 	struct view_names names = {0};
 	struct buf path = BUF_INIT;
 	int err;

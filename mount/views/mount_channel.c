@@ -90,6 +90,16 @@ static void put_group(void *ctx, uint32_t gid, uint64_t count, const char *path)
 	put(ctx, path, "group %u %" PRIu64 " ", gid, count);
 }
 
+static void put_exposed(void *ctx, uint32_t gid, uint64_t count, const char *path)
+{
+	put(ctx, path, "exposed %u %" PRIu64 " ", gid, count);
+}
+
+static void put_acl(void *ctx, uint32_t gid, uint64_t count, const char *path)
+{
+	put(ctx, path, "acl %u %" PRIu64 " ", gid, count);
+}
+
 static void put_conflict(void *ctx, const char *path, bool locked)
 {
 	put(ctx, path, "conflict %s ", locked ? "locked" : "changed");
@@ -177,13 +187,28 @@ static int diff(struct mount_channel *c, struct mount_view *v, struct msg *m)
 static int regrouped(struct mount_channel *c, struct mount_view *v, struct msg *m)
 {
 	struct mount_view_use use = {0};
-	int err;
+	int err = 0;
 
 	if (v->state != VIEW_OPEN)
 		return mount__view_busy(v, m);
 	mount__view_use(v, &use);
-	err = fs_view_regrouped(v->view, put_group, c);
+	if (v->groups != GROUPS_MAPPED)
+		err = fs_view_regrouped(v->view, FS_VIEW_LOST_GROUP, put_group, c);
+	if (!err && v->groups == GROUPS_UNMAPPED)
+		err = fs_view_regrouped(v->view, FS_VIEW_EXPOSED, put_exposed, c);
+	if (!err && v->groups != GROUPS_UNASKED)
+		err = fs_view_regrouped(v->view, FS_VIEW_LOST_ACL, put_acl, c);
 	mount__view_done(v, &use);
+	return err;
+}
+
+static int map_groups(struct mount_channel *c, uint64_t id, struct msg *m)
+{
+	int err = mount__gid_map_write(c->mount, &c->who, m);
+	struct mount_view *v = mount__view_find(c->mount, id);
+
+	if (v && v->groups != GROUPS_UNMAPPED)
+		v->groups = err ? GROUPS_UNMAPPED : GROUPS_MAPPED;
 	return err;
 }
 
@@ -210,9 +235,9 @@ static int conclude(struct mount_channel *c, struct mount_view *v, bool commits,
 
 static int run_on_view(struct mount_channel *c, struct msg *m)
 {
-	enum { DIFF, REGROUPED, VALIDATE, TOUCH, COMMIT, ABORT };
-	static const char *const verbs[] = {"diff",  "regrouped", "validate",
-					    "touch", "commit",	  "abort"};
+	enum { DIFF, REGROUPED, GROUPS, GUARD, VALIDATE, TOUCH, COMMIT, ABORT };
+	static const char *const verbs[] = {"diff",	"regrouped", "groups", "guard",
+					    "validate", "touch",     "commit", "abort"};
 	const char *id = NULL;
 	struct mount_view *v;
 	size_t verb = 0;
@@ -233,9 +258,17 @@ static int run_on_view(struct mount_channel *c, struct msg *m)
 			       "transaction %" PRIu64 " belongs to process %u, which commits it "
 			       "when its command has ended: wait for that, or abort it",
 			       v->id, v->pid);
+	if (verb == GUARD && v->holder != c)
+		return msg_set(m, ERR_PERM, "only the holder of a transaction can guard it");
+	if (verb == GUARD || (verb == ABORT && v->holder == c))
+		v->guarded = verb == GUARD;
 	switch (verb) {
 	case DIFF: return diff(c, v, m);
 	case REGROUPED: return regrouped(c, v, m);
+	case GROUPS:
+		return map_groups(c, v->id, m);
+	case GUARD:
+		return v->alarm;
 	case VALIDATE: return conclude(c, v, false, m);
 	case TOUCH: return touch(v, m);
 	case COMMIT: return conclude(c, v, true, m);
@@ -293,6 +326,7 @@ static void abort_held(struct mount_channel *c)
 	while ((v = first_held(c)) != NULL) {
 		v->holder = NULL;
 		v->abandoned = true;
+		v->guarded = false;
 		(void)mount__view_abort(v, NULL);
 	}
 }

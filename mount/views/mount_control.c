@@ -138,6 +138,25 @@ static void getattr(const struct mount_request *r)
 			 sizeof(a));
 }
 
+static void getxattr(const struct mount_request *r)
+{
+	const struct fuse_getxattr_in *in = body_of(r);
+	struct fuse_getxattr_out out = {0};
+	char cluster[33], value[48];
+
+	if (strcmp((const char *)(in + 1), TREE_XATTR) != 0) {
+		mount__reply_errno(r, ENODATA);
+		return;
+	}
+	cluster_id_text(kv_client_layout(r->mount->client)->cluster, cluster);
+	out.size = (uint32_t)snprintf(value, sizeof(value), "%s %s", cluster,
+				      mount__tree_of(r->mount, head_of(r)->nodeid));
+	if (in->size == 0)
+		(void)send_reply(r, 0, &out, sizeof(out));
+	else
+		(void)send_reply(r, in->size < out.size ? ERANGE : 0, value, out.size);
+}
+
 struct control_listing {
 	const struct fuse_read_in *in;
 	struct buf out;
@@ -289,8 +308,8 @@ static int errno_of(uint32_t opcode)
 	switch (opcode) {
 	case FUSE_FSYNC:
 	case FUSE_FSYNCDIR:
-	case FUSE_RELEASEDIR: return 0;
-	case FUSE_GETXATTR: return ENODATA;
+	case FUSE_RELEASEDIR:
+		return 0;
 	case FUSE_LISTXATTR: return EOPNOTSUPP;
 	case FUSE_COPY_FILE_RANGE: return EXDEV;
 	default: return EPERM;
@@ -318,6 +337,9 @@ void mount__control_serve(struct mount_request *r)
 	case FUSE_INTERRUPT: break; /* has no answer */
 	case FUSE_LOOKUP: lookup(r); break;
 	case FUSE_GETATTR: getattr(r); break;
+	case FUSE_GETXATTR:
+		getxattr(r);
+		break;
 	case FUSE_READLINK: read_link(r); break;
 	case FUSE_OPENDIR: (void)send_reply(r, 0, &no_handle, sizeof(no_handle)); break;
 	case FUSE_READDIR: list(r); break;

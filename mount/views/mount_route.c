@@ -102,6 +102,26 @@ static int translate(struct mount *mt, uint64_t *id, struct mount_view **view)
 	return 0;
 }
 
+const char *mount__tree_of(struct mount *mt, uint64_t node)
+{
+	struct mount_view *view;
+	int errnum;
+
+	if (mt->cfg->options->snapshot || mt->views->snapshots.treeless ||
+	    (node >= NODE_PRIVATE && node < NODE_OF_SLOT(SNAPSHOT_SLOTS)))
+		return TREE_OTHER;
+	errnum = translate(mt, &node, &view);
+	if (errnum == EXDEV || (view && view->snapshot))
+		return TREE_OTHER;
+	return errnum || view ? TREE_TXN : TREE_LIVE;
+}
+
+static bool asks_for_tree(const struct fuse_in_header *h)
+{
+	return h->opcode == FUSE_GETXATTR &&
+	       strcmp((const char *)(h + 1) + sizeof(struct fuse_getxattr_in), TREE_XATTR) == 0;
+}
+
 static bool closes(uint32_t opcode)
 {
 	return opcode == FUSE_FLUSH || opcode == FUSE_RELEASE || opcode == FUSE_RELEASEDIR;
@@ -267,6 +287,8 @@ enum mount_route mount__route(struct mount_request *r, int *errnum)
 	if (h->opcode == FUSE_INTERRUPT &&
 	    mount__control_interrupt(mt, ((const struct fuse_interrupt_in *)(h + 1))->unique))
 		return ROUTE_CONTROL;
+	if (asks_for_tree(h))
+		return ROUTE_CONTROL;
 	if (looks_up(&p, ".")) {
 		*errnum = recall(r, h);
 		return *errnum			   ? ROUTE_REFUSED
@@ -287,7 +309,7 @@ enum mount_route mount__route(struct mount_request *r, int *errnum)
 		r->view = view;
 		return ROUTE_CONTROL;
 	}
-	*errnum = check(mt, &p, view);
+	*errnum = mount__guard_error(view, h->opcode, check(mt, &p, view));
 	if (*errnum)
 		return ROUTE_REFUSED;
 	r->view = view;

@@ -127,6 +127,10 @@ static int explain(const struct mount_view *v, int err, struct msg *m)
 		return 0;
 	if (err == ERR_LIMIT)
 		return explain_limit(v, m);
+	if (err == ERR_CANCELED && v->alarm == err)
+		return msg_set(m, err,
+			       "`paxfs txn abort` or a forced upgrade of the mount has aborted "
+			       "the transaction" UNCHANGED);
 	if (err == ERR_LEVEL)
 		return msg_set(m, err,
 			       "the transaction is too large for a store whose upgrade is not finished "
@@ -264,6 +268,7 @@ static void end(struct mount_view *v, enum digest_txn outcome)
 
 	v->state = VIEW_ENDED;
 	v->holder = NULL;
+	fiber_cond_broadcast(&all->ended);
 	all->counts[outcome]++;
 	all->counts[DIGEST_TXN_STAGED_BYTES] += stats_of(v).staged_bytes;
 	mount__view_await_uses(v);
@@ -281,6 +286,8 @@ static void end(struct mount_view *v, enum digest_txn outcome)
 
 int mount__view_abort(struct mount_view *v, struct msg *m)
 {
+	if (v->guarded && v->state == VIEW_OPEN && !mount__guard_abort(v))
+		return 0;
 	if (v->committer) {
 		fiber_interrupt(v->committer);
 		return msg_set(m, ERR_BUSY,
@@ -295,6 +302,12 @@ int mount__view_abort(struct mount_view *v, struct msg *m)
 	return 0;
 }
 
+/* A reason not to commit that fs/view does not know. */
+static int refusal(const struct mount_view *v)
+{
+	return v->over_limit ? ERR_LIMIT : v->alarm == ERR_CANCELED ? ERR_CANCELED : 0;
+}
+
 int mount__view_validate(struct mount_view *v, const struct fs_view_report *r, struct msg *m)
 {
 	struct mount_view_use use = {0};
@@ -303,7 +316,7 @@ int mount__view_validate(struct mount_view *v, const struct fs_view_report *r, s
 	if (v->state != VIEW_OPEN)
 		return mount__view_busy(v, m);
 	mount__view_use(v, &use);
-	err = explain(v, v->over_limit ? ERR_LIMIT : fs_view_validate(v->view, r), m);
+	err = explain(v, refusal(v) ? refusal(v) : fs_view_validate(v->view, r), m);
 	v->conflicted |= err == ERR_CONFLICT;
 	mount__view_done(v, &use);
 	return err;
@@ -344,7 +357,7 @@ int mount__view_commit(struct mount_view *v, const struct fs_view_report *r, str
 		return mount__view_busy(v, m);
 	v->state = VIEW_COMMITTING;
 	v->committer = fiber_self();
-	err = v->over_limit ? ERR_LIMIT : await_writers(v);
+	err = refusal(v) ? refusal(v) : await_writers(v);
 	if (!err)
 		err = fs_view_commit(v->view, r);
 	v->committer = NULL;

@@ -73,6 +73,10 @@ struct mount_view {
 	bool over_limit;	      /* of its user's memory */
 	bool conflicted;	      /* a validation has said so */
 	bool doom_logged;
+	bool guarded;	   /* mount_guard.c */
+	int alarm;	   /* why its holder must stop the command; or 0 */
+	uint64_t alarm_ns; /* since when */
+	enum { GROUPS_UNASKED, GROUPS_MAPPED, GROUPS_UNMAPPED } groups; /* of its command */
 	struct fs_view *view;
 	struct fs *fs;
 	struct mount_slot *slot;  /* NULL: none was free */
@@ -121,6 +125,7 @@ struct mount_views {
 	struct fiber_group workers; /* one for each channel */
 	struct mount_snapshots snapshots;
 	struct fiber_mutex diffing;
+	struct fiber_cond ended; /* one of `all` has */
 	uint64_t last_id, last_node;
 	uint32_t generation; /* of the live tree's file handles: the same on each mount of it */
 	uint32_t nonce;	     /* for the generations of handles that end with this mount */
@@ -138,6 +143,7 @@ enum mount_route {
 };
 enum mount_route mount__route(struct mount_request *r, int *errnum);
 bool mount__route_lacks(uint32_t opcode); /* such a request gets ENOSYS */
+const char *mount__tree_of(struct mount *mt, uint64_t node); /* the word of TREE_XATTR */
 bool mount__hides(const struct mount *mt, fs_ino parent, struct slice name); /* from listings */
 
 /* ---- mount_nodes.c ---- */
@@ -188,7 +194,18 @@ int mount__view_validate(struct mount_view *v, const struct fs_view_report *r, s
 int mount__view_busy(const struct mount_view *v, struct msg *m); /* the refusal during a commit */
 /* Both free @v, unless they return ERR_BUSY. */
 int mount__view_commit(struct mount_view *v, const struct fs_view_report *r, struct msg *m);
-int mount__view_abort(struct mount_view *v, struct msg *m);
+int mount__view_abort(struct mount_view *v, struct msg *m); /* waits, unless `guarded` is off */
+
+/* ---- mount_guard.c: from a fiber; all may wait ---- */
+/* Before a request of @v, which may be NULL, gets @errnum. Returns the answer. @v may be gone by
+ * then, unless the request uses it. */
+int mount__guard_error(struct mount_view *v, uint32_t opcode, int errnum);
+/* Before another than its holder aborts @v. False: it is no longer open, and may be gone. */
+bool mount__guard_abort(struct mount_view *v);
+
+/* ---- mount_gid_map.c ---- */
+/* From a fiber: maps the groups of the process who->pid in its new user namespace. */
+int mount__gid_map_write(struct mount *mt, const struct fuse_ctx *who, struct msg *m);
 
 /* ---- mount_snapshots.c ---- */
 void mount__snapshots_init(struct mount_snapshots *all);

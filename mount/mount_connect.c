@@ -10,6 +10,7 @@
 #include "mount/fence/mount_fence.h"
 #include "mount/mount_calls.h"
 #include "mount/mount_pins.h"
+#include "mount/mount_tree.h"
 #include "mount/views/mount_views.h"
 
 /* The one line that says what the end of a session has cost. */
@@ -189,6 +190,9 @@ int mount__connect_first(struct mount *mt)
 {
 	int err = mount__connect(mt, true);
 
+	if (!err && !mt->cfg->options->snapshot &&
+	    mount_tree_in_transaction(kv_client_layout(mt->client)->cluster, mt->cfg->endpoints))
+		err = msg_set(mt->msg, ERR_PERM, MOUNT_TREE_BYPASS);
 	if (!err)
 		err = mount__root_begin(mt);
 	if (!err && mt->cfg->options->exclusive)

@@ -50,6 +50,7 @@ struct cli_client_options {
 	uint64_t timeout_ns;
 	bool noatime; /* the command would write access times as it ends, even in an outage */
 	bool timeout_given;
+	bool uses_live_files;  /* so the command is refused in a transaction on that store */
 	uint64_t max_stale_ns; /* of kv_client_allow_stale */
 	const char *key_file; /* as for keyring_open() */
 	bool as_node;	      /* use the key of a node that is a service of this machine */

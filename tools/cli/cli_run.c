@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "mount/mount_tree.h"
 #include "net/address.h"
 #include "net/net.h"
 #include "tools/cli/address_book.h"
@@ -164,6 +165,9 @@ int cli_connect(struct cli_session *s, enum cli_need need)
 	if (err)
 		return cli_error(cli_exit_code(err), "cannot reach the store at %s: %s",
 				 s->endpoints, m.text[0] ? m.text : err_text(err));
+	if (s->options->uses_live_files &&
+	    mount_tree_in_transaction(kv_client_layout(s->client)->cluster, s->endpoints))
+		return cli_error(CLI_FAILED, MOUNT_TREE_BYPASS);
 	kv_client_allow_stale(s->client, s->options->max_stale_ns);
 	s->role = s->keyring->trust.who.role;
 	s->door = s->keyring->trust.who.door;

@@ -70,6 +70,7 @@ int local_chown(const struct local_args *a)
 		return cli_error(CLI_FAILED, "%s", m.text);
 	endpoints = local_store_endpoints(&s);
 	o = local_store_options(&s, endpoints);
+	o.uses_live_files = true;
 	rc = cli_run(&o, CLI_FS, run_chown, NULL);
 	mem_free(endpoints);
 	local_store_release(&s);

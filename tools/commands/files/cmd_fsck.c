@@ -311,6 +311,7 @@ int cmd_fsck(int argc, char **argv)
 		return FSCK_USAGE;
 	}
 	a.quiet = a.quiet || (!a.progress && !isatty(STDERR_FILENO));
+	a.o.uses_live_files = a.repair;
 	ran = cli_run(&a.o, CLI_CLIENT, run, &a);
 	rc = ran == CLI_USAGE ? (int)FSCK_USAGE : a.rc;
 	if (ran != CLI_OK && rc <= FSCK_LEFT) /* what it found could not be written */

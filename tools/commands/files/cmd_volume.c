@@ -398,6 +398,7 @@ static int dispatch(struct volume_args *a, struct cli_line *l)
 	if (a->recursive && is_read_only(&a->path))
 		return cli_error(CLI_FAILED, "%s lies in a snapshot or a read-only mount", l->words[0]);
 	mounted_choose_store(&a->path, &a->o);
+	a->o.uses_live_files = true;
 	return cli_run(&a->o, CLI_ADMIN, change, a);
 }
 

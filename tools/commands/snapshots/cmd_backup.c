@@ -655,6 +655,7 @@ static int backup(struct backup_args *a, const char *const *words, uint32_t coun
 		return cli_unexpected("backup", words[1]);
 	a->target = count ? words[0] : NULL;
 	a->o.finishes = true;
+	a->o.uses_live_files = !a->snapshot;
 	if (a->base)
 		err = backup_open_archives(a, &a->base, 1, &m);
 	if (!err)

@@ -193,6 +193,7 @@ int cmd_restore(int argc, char **argv)
 	if (rc >= 0)
 		return backup_release(&a, rc);
 	a.allows_gaps = a.path != NULL;
+	a.o.uses_live_files = true;
 	err = open_named(&a, &m);
 	if (!err)
 		err = backup_check_order(a.files, a.count, &m);

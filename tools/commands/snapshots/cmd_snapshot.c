@@ -134,6 +134,9 @@ static int start(struct snapshot_args *a, const struct cli_line *l, const struct
 		return rc;
 	a->o.finishes = sub->run == snapshot_create || sub->run == snapshot_restore;
 	a->sets_schedule = sub->run == snapshot_schedule && l->given != 0;
+	a->o.uses_live_files = sub->need == CLI_ADMIN || a->sets_schedule ||
+			       sub->run == snapshot_restore ||
+			       (sub->run == snapshot_diff && a->word_count == 1);
 	return cli_run(&a->o, a->sets_schedule ? CLI_ADMIN : sub->need, sub->run, a);
 }
 

@@ -10,17 +10,24 @@
 #include "mount/control_protocol.h"
 #include "tools/txn/signals.h"
 
+/* A walk through the mount's root could wait for the store. */
+int channel_open_second(struct channel *second, const struct channel *c)
+{
+	char path[32];
+	int fd;
+
+	snprintf(path, sizeof(path), "/proc/self/fd/%d", c->fd);
+	fd = open(path, O_RDWR | O_CLOEXEC);
+	return fd < 0 ? ERR_IO : channel_start(second, fd, c->place);
+}
+
 /* The commit's own channel tells the result. A mount that cannot be asked goes on, and so do we. */
 static void stop_commit(const struct channel *c, const struct channel_request *r)
 {
 	struct channel second = {0};
-	char path[32], nothing[] = "";
-	int fd;
+	char nothing[] = "";
 
-	/* A walk through the mount's root could wait for the store. */
-	snprintf(path, sizeof(path), "/proc/self/fd/%d", c->fd);
-	fd = open(path, O_RDWR | O_CLOEXEC);
-	if (fd >= 0 && channel_start(&second, fd, c->place) == 0) {
+	if (channel_open_second(&second, c) == 0) {
 		second.gives_up = c->gives_up;
 		channel_discard(&second, r->argument);
 	}
@@ -31,6 +38,8 @@ static void stop_commit(const struct channel *c, const struct channel_request *r
 /* r->signals counts the interrupts that do not end the request. */
 static bool gives_up(const struct channel *c, struct channel_request *r)
 {
+	if (strcmp(r->verb, "guard") == 0) /* a command can outlive an interrupt */
+		return false;
 	if (!r->sent && strcmp(r->verb, "abort") == 0)
 		r->signals = signals_count();
 	if (r->sent && strcmp(r->verb, "commit") == 0 && r->signals == 0 && signals_count() > 0) {

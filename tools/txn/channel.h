@@ -10,5 +10,7 @@
  * Requests give up after an interrupt. But at the first one, a commit asks the mount to abort,
  * gives the kind "stopping" to its function, and waits for the result. */
 int channel_open(struct channel *c, const struct mount_table *t);
+/* Another one to the mount of @c, without a text for its failure. @second begins zeroed. */
+int channel_open_second(struct channel *second, const struct channel *c);
 
 #endif

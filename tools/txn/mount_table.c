@@ -1,6 +1,5 @@
 #include "tools/txn/mount_table.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
@@ -15,9 +14,9 @@
 
 #include "base/mem.h"
 #include "mount/control_protocol.h"
+#include "mount/mount_tree.h"
 #include "tools/cli/cli.h"
 #include "tools/cli/mounted.h"
-#include "tools/output/screen.h"
 
 #define VIEWS_PART "/" CONTROL_VIEWS "/"
 
@@ -69,12 +68,13 @@ void mount_table_release(struct mount_table *t)
 }
 
 /* Which mount holds @path? false with errno. The kernel is asked, because
- * prefixes of paths would be wrong where one mount hides another. */
+ * prefixes of paths would be wrong where one mount hides another. An empty mask needs no permission
+ * of that mount. */
 static bool mount_id(const char *path, unsigned *id)
 {
 	struct statx sx;
 
-	if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_MNT_ID, &sx) != 0)
+	if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, 0, &sx) != 0)
 		return false;
 	errno = ENOSYS; /* before Linux 5.8 */
 	*id = (unsigned)sx.stx_mnt_id;
@@ -105,17 +105,6 @@ const char *path_below(const char *path, const char *dir)
 	return strcmp(path + n, "/") == 0 ? "" : path + n;
 }
 
-/* Is @root "/CONTROL/txn/ID/root", or below it? */
-static bool is_view(const char *root)
-{
-	const char *views = *root ? strchr(root + 1, '/') : NULL, *end;
-
-	if (!views || strncmp(views, VIEWS_PART, strlen(VIEWS_PART)) != 0)
-		return false;
-	end = strchr(views + strlen(VIEWS_PART), '/');
-	return end && path_below(end, "/" CONTROL_VIEW_ROOT);
-}
-
 /* Only the root of the file system has the control directory. A writable mount of it is best. */
 static const struct mount_row *whole_mount(const struct mount_table *t)
 {
@@ -136,7 +125,7 @@ static int find_control(struct mount_table *t)
 	char name[NAME_MAX + 1];
 	ssize_t n;
 
-	if (!whole && is_view(t->used->root))
+	if (!whole && mount_row_shows_view(t->used))
 		return cli_error(CLI_FAILED,
 				 "%s is in a transaction already: transactions do not nest, so "
 				 "run `paxfs txn` outside it",
@@ -292,58 +281,4 @@ int mount_table_tell_source(const struct mount_row *r, const char *consequence)
 				 r->place, consequence);
 	return cli_error(CLI_FAILED, "cannot reach the source of the mount on %s (%s), so %s",
 			 r->place, strerror(errno), consequence);
-}
-
-/* ---- what escapes ---- */
-
-static bool writes_into(const struct mount_table *t, int fd)
-{
-	struct statx sx;
-
-	return fcntl(fd, F_GETFD) == 0 &&
-	       statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_TYPE, &sx) == 0 &&
-	       makedev(sx.stx_dev_major, sx.stx_dev_minor) == t->used->device &&
-	       (S_ISDIR(sx.stx_mode) || (fcntl(fd, F_GETFL) & O_ACCMODE) != O_RDONLY);
-}
-
-static void name_descriptors(const struct mount_table *t, struct msg *ways)
-{
-	static const char *const standard[] = {"standard input", "standard output",
-					       "standard error"};
-	DIR *d = opendir("/proc/self/fd");
-	const struct dirent *e;
-	uint64_t fd;
-
-	while (d && (e = readdir(d)) != NULL) {
-		if (!cli_parse_u64(e->d_name, 0, INT_MAX, &fd) || !writes_into(t, (int)fd))
-			continue;
-		if (fd <= STDERR_FILENO)
-			msg_add(ways, ", %s", standard[fd]);
-		else
-			msg_add(ways, ", descriptor %d", (int)fd);
-	}
-	if (d)
-		closedir(d);
-}
-
-void mount_table_warn(const struct mount_table *t)
-{
-	const struct mount_row *other = NULL;
-	struct msg ways = {""};
-	unsigned others = 0;
-
-	name_descriptors(t, &ways);
-	for (const struct mount_row *r = t->rows; r < t->rows + t->count; r++)
-		if (r->device != t->used->device && !(r->flags & ST_RDONLY) &&
-		    mount_row_same_store(r, t->used) && others++ == 0)
-			other = r;
-	if (other)
-		msg_add(&ways, ", the mount on %s", other->place);
-	if (others > 1)
-		msg_add(&ways, " and %u more", others - 1);
-	if (!ways.text[0])
-		return;
-	fputs("paxfs: the transaction does not cover writes through", stderr);
-	screen_put(stderr, ways.text + 1, SCREEN_ANY);
-	fputc('\n', stderr);
 }

@@ -41,7 +41,4 @@ int mount_table_open_source(const struct mount_table *t, const struct mount_row 
 /* Tells why that has failed, by errno, and then @consequence. Returns CLI_FAILED. */
 int mount_table_tell_source(const struct mount_row *r, const char *consequence);
 
-/* One line about inherited descriptors and other mounts through which writes escape, if any. */
-void mount_table_warn(const struct mount_table *t);
-
 #endif

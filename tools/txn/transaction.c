@@ -143,33 +143,64 @@ int transaction_diff(struct transaction *t, FILE *to, uint64_t *count)
 	return err;
 }
 
+#define NO_GROUPS "on this mount, a command cannot give new files a supplementary group. "
+
+struct lost_groups {
+	struct msg warnings[FS_VIEW_GROUPS_MAX], refusal;
+	unsigned count;
+};
+
 static void on_group(void *ctx, const char *kind, char *fields)
 {
 	const char *number = channel_field(&fields);
 	unsigned long long count = strtoull(channel_field(&fields), NULL, 10);
 	gid_t gid = (gid_t)strtoul(number, NULL, 10);
+	struct lost_groups *l = ctx;
 	const struct group *g;
+	struct msg files;
 
-	(void)ctx;
-	if (strcmp(kind, "group") != 0 || gid == getegid() || !group_member(gid))
+	msg_set(&files, 0, "%.200s", fields);
+	if (count > 1)
+		msg_add(&files, " and %llu more", count - 1);
+	if (strcmp(kind, "acl") == 0)
+		msg_set(&l->refusal, 0,
+			"%s would lose the ACL, and become open to more users, so nothing was "
+			"changed: in "
+			"a user namespace, a command cannot copy an ACL that names others. Use "
+			"`paxfs txn "
+			"begin`",
+			files.text);
+	if (gid == getegid() || !group_member(gid))
 		return;
 	/* cppcheck-suppress getgrgidCalled ; no other thread looks up groups */
 	g = getgrgid(gid);
-	fputs("paxfs: ", stderr);
-	screen_put(stderr, fields, SCREEN_ANY);
-	if (count > 1)
-		fprintf(stderr, " and %llu more", count - 1);
-	fprintf(stderr,
-		" will lose the group %s: in a user namespace, a command cannot give new files a "
-		"supplementary group. Set it again with chgrp, or use `paxfs txn begin`\n",
-		g ? g->gr_name : number);
+	if (strcmp(kind, "exposed") == 0)
+		msg_set(&l->refusal, 0,
+			"%s would lose the group %s, and become open to another one, so nothing "
+			"was "
+			"changed: " NO_GROUPS
+			"Use `paxfs txn begin`, or a mount that root has made",
+			files.text, g ? g->gr_name : number);
+	if (strcmp(kind, "group") == 0 && l->count < FS_VIEW_GROUPS_MAX)
+		msg_set(&l->warnings[l->count++], 0,
+			"%s will lose the group %s: " NO_GROUPS
+			"Set it again with chgrp, or use `paxfs txn begin`",
+			files.text, g ? g->gr_name : number);
 }
 
-/* The next request meets whatever error this one has. */
-void transaction_warn_of_groups(struct transaction *t)
+int transaction_check_groups(struct transaction *t)
 {
-	if (!t->quiet && geteuid() != 0 && getgroups(0, NULL) > 0)
-		(void)channel_ask(&t->channel, "regrouped", t->id, on_group, NULL);
+	struct lost_groups l = {.count = 0};
+	int err;
+
+	if (geteuid() == 0)
+		return 0;
+	err = channel_ask(&t->channel, "regrouped", t->id, on_group, &l);
+	if (!err && l.refusal.text[0])
+		return msg_set(&t->channel.why, ERR_PERM, "%s", l.refusal.text);
+	for (unsigned i = 0; i < l.count && !t->quiet; i++)
+		cli_error(0, "%s", l.warnings[i].text);
+	return err == ERR_USAGE ? 0 : err;
 }
 
 /* ---- the end ---- */

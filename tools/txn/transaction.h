@@ -9,6 +9,7 @@
 #include "tools/txn/channel.h"
 
 #define TXN_EXIT_UNKNOWN  3
+#define TXN_EXIT_OUTPUT	  4  /* committed, but the command's output is lost */
 #define TXN_EXIT_CONFLICT 75 /* EX_TEMPFAIL */
 
 struct transaction {
@@ -16,7 +17,7 @@ struct transaction {
 	struct channel channel;
 	char *id; /* of the view; owned */
 	bool json, quiet, touch;
-	uint64_t wait_ns;  /* for the command's descendants */
+	uint64_t wait_ns;  /* for the command's descendants; UINT64_MAX: no limit */
 	unsigned attempts; /* runs of the command; 0: there is none */
 	json_t *conflicts; /* of the last validation or commit */
 	json_t *changes;   /* with `json`, after transaction_diff() */
@@ -36,8 +37,10 @@ int transaction_ask(struct transaction *t, const char *verb); /* validate, commi
 /* Prints the changes to @to, or with NULL keeps them in `changes`. */
 int transaction_diff(struct transaction *t, FILE *to, uint64_t *count);
 
-/* In a user namespace, `sed -i` cannot give its new file a supplementary group, and says nothing. */
-void transaction_warn_of_groups(struct transaction *t);
+/* Where the mount could not map the user's groups, `sed -i` cannot give its new file one of them,
+ * and says nothing. Warns of such files. ERR_PERM with `channel.why`: a file is open to more users
+ * now, because it has lost its group or its ACL. */
+int transaction_check_groups(struct transaction *t);
 
 void transaction_put_conflict(const struct transaction *t); /* the first path, on standard error */
 

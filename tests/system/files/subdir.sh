@@ -102,9 +102,8 @@ test_a_rename_or_removal_under_a_transaction() {
 	mv "$MNT/brief" "$MNT/teams/brief"
 	exits 75 conflict ask txn commit "$view"
 	# The mount keeps a removed directory for a moment after it has looked it up.
-	# shellcheck disable=SC2094 # the descriptor is a directory
-	exits 75 conflict ask txn --mount "$MNT2" -- sh -ec "touch '$MNT2/f'; rmdir '$MNT/teams/brief'
-		timeout 60 sh -c 'while stat /proc/self/fd/4/; do sleep 0.1; done'" 4<"$MNT2"
+	exits 75 conflict ask txn --mount "$MNT2" -- sh -ec "touch '$MNT2/f'; nsenter -t $$ -m rmdir '$MNT/teams/brief'
+		timeout 60 sh -c 'while stat /proc/$$/root$MNT2/; do sleep 0.1; done'"
 	mkdir "$MNT/teams/brief"
 	exits 1 'Stale|No such' touch "$MNT2/f"
 	exits 1 Stale ask snapshot restore early "$MNT2"

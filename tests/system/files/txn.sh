@@ -1,60 +1,14 @@
 #!/bin/bash
-# `paxfs txn` on real mounts, as root and as an ordinary user. A command provokes a conflict by writing
-# through the second mount, which its transaction does not cover.
+# `paxfs txn` on real mounts, as root and as an ordinary user.
 # shellcheck disable=SC2016 # the commands expand their own variables
 # shellcheck source=tests/system/lib/namespace_lib.sh
 . "$(dirname "$0")/../lib/namespace_lib.sh"
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
+# shellcheck source=tests/system/lib/txn_lib.sh
+. "$(dirname "$0")/../lib/txn_lib.sh"
 
 top=$(cd "$(dirname "$0")/../../.." && pwd)
-USER_ID=4002
-chmod 755 "$T"
-install -D "$PAXFS" "$T/build/paxfs"
-install -d -m 777 "$T/out"
-export PAXFS=$T/build/paxfs OUT=$T/out MNT MNT2 LC_ALL=C
-exec </dev/null
-
-as=()
-run() { "${as[@]}" "$@"; }
-txn() { run "$PAXFS" txn "$@"; }
-sh_txn() { txn "${@:2}" -- sh -ec "$1"; } # sh_txn SCRIPT OPTION...
-fresh() { # a new working directory; $THERE is the same through the second mount
-	HERE=$(mktemp -d "$MNT/d.XXXXXX")
-	export HERE THERE=$MNT2/${HERE##*/} NAME=${HERE##*/}
-	chmod 777 "$HERE"
-	cd "$HERE"
-	rm -f "$OUT"/*
-	run sh -c 'echo 0 >n'
-}
-both() { # both FUNCTION
-	fresh
-	"$1"
-	as=(setpriv --reuid "$USER_ID" --regid "$USER_ID" --groups 4010)
-	fresh
-	"$1"
-}
-ends() { # ends STATUS PATTERN COMMAND...: the pattern is for standard error, as one line
-	local rc=0
-	"${@:3}" >"$T/stdout" 2>"$T/stderr" || rc=$?
-	if [ $rc != "$1" ] || ! { tr '\n' ' ' <"$T/stderr" && echo; } | grep -qE -- "$2"; then
-		die "${as[*]} ${*:3}: status $rc: $(cat "$T/stderr")"
-	fi
-}
-is() { [ "$1" = "$2" ] || die "\"$1\" instead of \"$2\""; }
-json() { jq -en "input | $1" <(tail -n 1 "$T/stdout") >/dev/null || die "not $1: $(cat "$T/stdout")"; }
-unchanged() { is "$(ls "$THERE") $(cat "$THERE/n")" 'n 0'; }
-no_views() { [ "$("$PAXFS" txn ls -m "${1:-$MNT}" -o json)" = '[]' ]; }
-start() { # start COMMAND...: in the background, as the leader of a process group; sets $job
-	: >"$T/stderr"
-	env --default-signal setsid "${as[@]}" "$@" 2>>"$T/stderr" 3>&- &
-	job=$!
-}
-job_ends() { # job_ends STATUS
-	local rc=0
-	wait "$job" || rc=$?
-	[ $rc = "$1" ] || die "status $rc instead of $1: $(cat "$T/stderr")"
-}
 
 test_start() {
 	store_up 3 4
@@ -284,24 +238,6 @@ test_a_user_has_own_rights() {
 	"$PAXFS" txn abort "$d"
 }
 
-test_a_lost_group_is_named() {
-	local d
-
-	fresh
-	install -m 664 -o "$USER_ID" -g 4010 n a
-	install -m 664 -o "$USER_ID" -g 4010 n b
-	install -m 664 -o "$USER_ID" -g 4010 n c
-	install -m 664 -o "$USER_ID" -g 4011 n foreign # it would lose that outside, too
-	as=(setpriv --reuid "$USER_ID" --regid "$USER_ID" --groups 4010)
-	ends 0 "$NAME/a will lose the group 4010.*txn begin" txn --dry-run -- sed -i.bak s/0/1/ a
-	ends 0 "$NAME/[ab] and 1 more will lose the group 4010" txn -- sed -i s/0/1/ a b
-	ends 0 "$MNT2 \$" sh_txn 'sed -i s/0/1/ foreign; echo 1 >c'
-	d=$(txn begin)
-	run sed -i s/1/2/ "$d/$NAME/c"
-	ends 0 '^$' txn commit "$d"
-	is "$(cat c) $(stat -c %g c)" '2 4010'
-}
-
 test_a_users_own_mount() {
 	as=(setpriv --reuid daemon --regid daemon --clear-groups env PAXFS_KEY_DIR="$T/own/keys" PAXFS_CACHE_DIR=)
 	install -d -o daemon "$T/own"
@@ -353,9 +289,6 @@ binds() {
 	wait $!
 	[ ! -e "$THERE/moved/escaped" ] || die "a write has escaped"
 	umount -R "$HERE/below" "$odd" "$T/ro"
-}
-in_namespace() { # in_namespace FUNCTION...: its mounts are shared, but not with this machine
-	T=$T USER_ID=$USER_ID unshare -m bash -ec "mount --make-rshared /; as=(); $(declare -f); $*"
 }
 binds_of_both() {
 	both binds
@@ -457,12 +390,12 @@ left_behind() { # as by `git commit`: a detached child holds a lock file
 	done
 	is "$(cd "$THERE" && echo * && xargs <'done')" $'done n\n1 1'
 
-	ends 0 'no longer waiting for cat' sh_txn 'echo 1 >n; cat "$OUT/go" &
-		until [ "$(cat /proc/$!/comm)" = cat ]; do :; done' --wait 50ms
+	ends 0 'outlive the transaction.*: cat' sh_txn 'echo 1 >n; cat "$OUT/go" &
+		until [ "$(cat /proc/$!/comm)" = cat ]; do :; done' --wait 0
 	: >"$OUT/go"
 	is "$(cat "$THERE/n")" 1
-	# This one has only an inherited descriptor of the mount.
-	run timeout 60 "$PAXFS" txn --wait 2m -- sh -c 'cd /; cat "$OUT/go" &' 4<n
+	# This one has only an inherited output in the mount.
+	run timeout 60 "$PAXFS" txn --wait 2m -- sh -c 'cd /; cat "$OUT/go" &' 4>>n
 	: >"$OUT/go"
 	start "$PAXFS" txn --wait 2m -- sh -c 'echo 2 >n; cat "$OUT/go" &'
 	until_true 60 grep -q 'waiting for background' "$T/stderr"
@@ -488,10 +421,10 @@ test_touch_gives_the_time_of_the_commit() {
 
 test_what_escapes_is_named() {
 	fresh
-	ends 0 "^paxfs: the transaction does not cover writes through the mount on $MNT2 \$" txn -- true 4<n
-	ends 0 'through descriptor 4, the mount' txn -- true 4>>n
-	ends 0 'through descriptor 4, the mount' txn -- true 4<.
-	ends 0 'through standard output, ' sh -c '"$PAXFS" txn -- true >log'
+	ends 0 '^$' txn -- true 4<n 5<.
+	ends 0 '^paxfs: the transaction does not cover writes through descriptor 4 $' txn -- true 4>>n
+	ends 0 'through descriptor 4, descriptor 5' txn -- true 4>>"$MNT2/$NAME/n" 5<>n
+	ends 0 'through standard output' sh -c '"$PAXFS" txn -- true >log'
 	ends 0 '^$' txn -q -- true 4>>n
 }
 

@@ -321,7 +321,7 @@ test_net_changes_in_a_full_volume() {
 	px snapshot restore good "$V" --yes
 	cmp big "$T/big"
 	px snapshot rm good
-	px txn -- sh -c 'timeout 60 cat /dev/zero >sparse' 2>&1 | grep "cat: .*$EDQUOT" # staging has a limit
+	px txn -- sh -c 'timeout 60 cat /dev/zero >sparse' 2>&1 | grep 'reached its quota' # staging has a limit
 	rm sparse
 	px volume set "$V" --quota 14M --inodes 0
 	equals_a_walk "$NAME"

@@ -11,7 +11,7 @@ leaves() { # leaves WARNED MNT OPTIONS: with those that mount(8) takes from the 
 }
 conflicts() { # conflicts SCRIPT
 	local status=0
-	"$PAXFS" txn --retry 1 -- sh -c "cat accounts/a; echo more >>$MNT2/accounts/a; $1" 2>"$T/said" || status=$?
+	"$PAXFS" txn --retry 1 -- sh -c "cat accounts/a; echo more >>/proc/$$/root$MNT2/accounts/a; $1" 2>"$T/said" || status=$?
 	[ $status = 75 ]
 }
 

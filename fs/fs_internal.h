@@ -694,7 +694,9 @@ void fs__view_locked(struct fs_view *v, fs_ino ino, const struct fs_lock *l);
 struct fs_walk { /* a path on its way to its last component */
 	struct fs *fs;
 	struct fs_actor *by;
-	const struct fs_cred *make; /* missing directories are made as theirs; NULL: not made */
+	struct fs_new_dirs *plan;   /* the walk passes these directories, too; may be NULL */
+	bool makes;		    /* it adds missing directories to `plan` */
+	struct fs_new_dir *planned; /* `dir`, if that is one of `plan` */
 	struct buf text;	    /* what is left is behind `at` */
 	size_t at;
 	unsigned links;
@@ -703,8 +705,7 @@ struct fs_walk { /* a path on its way to its last component */
 	struct slice name; /* borrowed from text; empty: the path is `dir` itself */
 	bool want_dir;	   /* a slash follows */
 };
-int fs__walk_begin(struct fs_walk *w, struct fs_actor *by, struct slice path,
-		   const struct fs_cred *make);
+int fs__walk_begin(struct fs_walk *w, struct fs_actor *by, struct slice path);
 /* To the last component, which is not looked up. ERR_STALE: again from the beginning. */
 int fs__walk_on(struct fs_walk *w);
 /* The last component is this symlink: on to the last component of where it leads. */

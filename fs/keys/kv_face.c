@@ -198,7 +198,7 @@ int fs__kv_del(struct fs_actor *by, struct slice path)
 	for (unsigned tries = 0; err == ERR_STALE && tries < FS_CONFLICTS_MAX; tries++) {
 		struct fs_walk w;
 
-		err = fs__walk_begin(&w, by, path, NULL);
+		err = fs__walk_begin(&w, by, path);
 		if (!err)
 			err = fs__walk_on(&w);
 		if (!err && (w.name.len == 0 || w.want_dir))
@@ -288,8 +288,8 @@ int fs__kv_swap(struct fs_actor *by, struct slice a, struct slice b)
 		struct fs_walk wa, wb;
 		int err_b;
 
-		err = fs__walk_begin(&wa, by, a, NULL);
-		err_b = fs__walk_begin(&wb, by, b, NULL);
+		err = fs__walk_begin(&wa, by, a);
+		err_b = fs__walk_begin(&wb, by, b);
 		if (!err)
 			err = err_b;
 		if (!err)

@@ -2,7 +2,7 @@
 #ifndef PAXFS_FS_KV_ITEMS_H
 #define PAXFS_FS_KV_ITEMS_H
 
-#include "fs/rights/acl.h"
+#include "fs/names/new_dirs.h"
 #include "fs/rights/rights.h"
 
 #define KV_ITEMS_MAX	FS_CALL_ITEMS_MAX
@@ -55,7 +55,8 @@ struct kv_set {
 	struct fs_actor *by;
 	const struct fs_cred *cred;
 	bool make_parents;
-	bool is_wide;  /* the change reaches too many groups for one request */
+	struct fs_new_dirs new_dirs;
+	bool is_wide;  /* the change is too large for one request */
 	bool gets_no_locks; /* the store has refused to lock the items for a look */
 	bool contents; /* a look brings values */
 	struct kv_one *ones; /* owned */

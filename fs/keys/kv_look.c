@@ -23,6 +23,7 @@ void fs__kv_end(struct kv_set *s)
 		fs__default_release(&s->ones[i].inherit);
 		buf_release(&s->ones[i].value);
 	}
+	fs__new_dirs_clear(&s->new_dirs);
 	mem_free(s->ones);
 	s->ones = NULL;
 }
@@ -64,16 +65,18 @@ static void forget_value(struct kv_one *one)
 static int place(struct kv_set *s, uint32_t i)
 {
 	struct kv_one *one = &s->ones[i];
-	bool makes = s->make_parents && one->act == KV_PUT;
 	int err;
 
 	fs__walk_end(&one->w);
 	one->dir = 0;
 	one->missing = false;
 	forget_value(one);
-	err = fs__walk_begin(&one->w, s->by, one->path, makes ? s->cred : NULL);
+	err = fs__walk_begin(&one->w, s->by, one->path);
+	one->w.plan = &s->new_dirs;
+	one->w.makes = s->make_parents && one->act == KV_PUT;
 	if (!err && i > 0 && same_dir(one, one - 1)) {
 		one->w.dir = one->w.searched = one[-1].dir;
+		one->w.planned = one[-1].w.planned;
 		one->w.at = dir_len(one->path);
 	}
 	if (!err)
@@ -90,6 +93,8 @@ static int place(struct kv_set *s, uint32_t i)
 
 int fs__kv_place(struct kv_set *s)
 {
+	fs__new_dirs_clear(&s->new_dirs);
+	s->new_dirs.cred = s->cred;
 	for (uint32_t i = 0; i < s->count; i++) {
 		int err = place(s, i);
 
@@ -105,7 +110,7 @@ int fs__kv_place(struct kv_set *s)
 
 static bool lookable(const struct kv_one *one)
 {
-	return !one->missing && one->w.name.len > 0;
+	return !one->missing && !one->w.planned && one->w.name.len > 0;
 }
 
 static uint32_t blocks_of(uint64_t size)

@@ -29,14 +29,14 @@ static int judge_put(const struct kv_one *one)
 }
 
 /* The look has checked the rights on a file that exists. */
-static int may_put(struct fs_actor *by, const struct kv_one *one)
+static int may_put(struct fs_actor *by, struct kv_one *one)
 {
 	int err = judge_put(one);
 
 	if (err)
 		return err;
 	if (!one->n.present)
-		return fs__may(by, one->n.dir, FS_MAY_WRITE | FS_MAY_SEARCH);
+		return fs__walk_may(&one->w, FS_MAY_WRITE | FS_MAY_SEARCH);
 	return fs__may_overwrite(by, one->n.dir, &one->rec);
 }
 
@@ -71,9 +71,11 @@ static bool same_thing(const struct kv_one *a, const struct kv_one *b)
 static int judge(struct kv_set *s)
 {
 	for (uint32_t i = 0; i < s->count; i++) {
-		const struct kv_one *one = &s->ones[i];
+		struct kv_one *one = &s->ones[i];
 		int err = one->act == KV_DELETE ? judge_delete(s->by, one) : may_put(s->by, one);
 
+		if (!err && !one->missing && fs__new_dir_find(&s->new_dirs, &one->n))
+			err = ERR_IS_DIR;
 		for (uint32_t j = 0; !err && j < i; j++)
 			if (same_thing(one, &s->ones[j]))
 				err = ERR_INVAL;
@@ -139,7 +141,7 @@ static void add_delete(struct fs_op *op, struct kv_one *one)
 
 static bool changes_dir(const struct kv_one *one)
 {
-	return one->act == KV_DELETE ? loses_name(one) : !one->n.present;
+	return one->act == KV_DELETE ? loses_name(one) : !one->n.present && !one->w.planned;
 }
 
 static void touch_dirs(struct fs_op *op, struct kv_set *s)
@@ -156,9 +158,11 @@ static void touch_dirs(struct fs_op *op, struct kv_set *s)
 
 static int build(struct fs_op *op, struct kv_set *s)
 {
-	int err = 0;
+	int err;
 
 	fs__op_reset(op);
+	op->m.large = s->is_wide;
+	err = fs__new_dirs_add(op, &s->new_dirs);
 	for (uint32_t i = 0; !err && i < s->count; i++) {
 		s->ones[i].parent_cond = s->ones[i].free_cond = KV_NO_COND;
 		if (s->ones[i].act == KV_DELETE)
@@ -173,6 +177,8 @@ static int build(struct fs_op *op, struct kv_set *s)
 /* What a failed condition means: again after another look, or an error. */
 static int why_not(struct fs_op *op, struct kv_set *s)
 {
+	if (fs__new_dirs_outdated(op, &s->new_dirs))
+		return ERR_STALE;
 	for (uint32_t i = 0; i < s->count; i++) {
 		struct kv_one *one = &s->ones[i];
 		int err = 0;
@@ -181,7 +187,8 @@ static int why_not(struct fs_op *op, struct kv_set *s)
 			err = fs__name_taken(s->fs, &one->n);
 			err = err == ERR_EXISTS ? 0 : err;
 		} else if (one->parent_cond == op->r.failed) {
-			err = fs__parent_changed(op, &one->parent);
+			/* A large commit does not return the record. The next look reads it. */
+			err = s->is_wide ? 0 : fs__parent_changed(op, &one->parent);
 			err = err == ERR_NOT_FOUND ? ERR_STALE : err;
 		} else {
 			continue;
@@ -201,13 +208,11 @@ static int why_not(struct fs_op *op, struct kv_set *s)
 
 static int exec(struct fs_op *op, struct kv_set *s)
 {
-	int err;
+	int err = fs__exec_by(op, s->by);
 
-	op->m.large = s->is_wide;
-	err = fs__exec_by(op, s->by);
 	if (err == ERR_LEVEL && s->is_wide)
 		return ERR_TOO_BIG;
-	if (err == ERR_TOO_BIG && !op->m.err && !s->is_wide && s->fs->b.executor->commit) {
+	if (err == ERR_TOO_BIG && !s->is_wide && s->fs->b.executor->commit) {
 		s->is_wide = true;
 		return ERR_ABORTED;
 	}

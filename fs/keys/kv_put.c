@@ -131,6 +131,11 @@ static int know_dir(struct kv_set *s, struct kv_one *one)
 	int err;
 
 	one->parent = (struct fs_parent){.ino = one->n.dir};
+	if (one->w.planned) {
+		one->inherit.perm_version = 0; /* so no stored directory reuses this list */
+		one->parent.rec = one->w.planned->rec;
+		return buf_set(&one->inherit.value, buf_slice(&one->w.planned->inherit.value));
+	}
 	err = fs__parent_known(s->fs, &one->parent);
 	return err ? err : fs__default_known(s->fs, &one->parent, &one->inherit);
 }
@@ -146,7 +151,7 @@ int fs__kv_prepare_put(struct kv_set *s, uint32_t i)
 	if (volume_of(one->fresh) != volume_of(at))
 		one->fresh = 0;
 	one->old_data = 0;
-	one->n.tie_min = 0;
+	one->n.tie_min = fs__new_dirs_tie_min(&s->new_dirs, &one->n);
 	if (one->n.present)
 		return in_place(one) || one->staged || one->fresh
 			       ? 0
@@ -192,11 +197,12 @@ static int add_new(struct fs_op *op, struct kv_set *s, struct kv_one *one, struc
 	struct fs_inode rec;
 	int err;
 
-	if (first == one) {
+	if (first == one && !one->w.planned) {
 		fs__if_parent(op, &one->parent);
 		one->parent_cond = one->parent.cond;
 	}
-	one->free_cond = fs__if_free(op, &one->n);
+	if (!one->w.planned)
+		one->free_cond = fs__if_free(op, &one->n);
 	fs__new_inode(&q, &first->parent.rec, ino, &rec);
 	err = fs__default_add(op, &q, &first->inherit, ino, &rec);
 	if (err)

@@ -1,13 +1,13 @@
 /* Paths, walked as POSIX says: one request a component; symlinks are followed from the actor's
  * top. */
+#include "fs/names/new_dirs.h"
 #include "fs/rights/rights.h"
 
-#define MAKE_TRIES 16u /* a directory that comes and goes while it is made */
+#define MAKE_TRIES 16u /* a directory that comes and goes while it is planned */
 
-int fs__walk_begin(struct fs_walk *w, struct fs_actor *by, struct slice path,
-		   const struct fs_cred *make)
+int fs__walk_begin(struct fs_walk *w, struct fs_actor *by, struct slice path)
 {
-	*w = (struct fs_walk){.fs = by->fs, .by = by, .make = make, .dir = by->top};
+	*w = (struct fs_walk){.fs = by->fs, .by = by, .dir = by->top};
 	if (path.len == 0)
 		return ERR_NOT_FOUND;
 	if (path.len > FS_PATH_MAX)
@@ -45,20 +45,6 @@ static bool nothing_behind(const struct fs_walk *w)
 	return true;
 }
 
-static int make_dir(struct fs_walk *w, struct slice name, fs_ino *ino)
-{
-	struct fs_make q = {.by = w->by,
-			    .cred = w->make,
-			    .parent = w->dir,
-			    .name = name,
-			    .mode = S_IFDIR | 0777,
-			    .lenient = true};
-	struct fs_inode rec;
-	int err = fs__may(w->by, w->dir, FS_MAY_WRITE | FS_MAY_SEARCH);
-
-	return err ? err : fs__make(w->fs, &q, ino, &rec);
-}
-
 /* Replaces the component just taken by the symlink's target. */
 static int follow(struct fs_walk *w, fs_ino link)
 {
@@ -86,15 +72,24 @@ out_text:
 	return err;
 }
 
-/* Into the directory of that name, made if it may be; a symlink goes into the text. */
+static int enter_planned(struct fs_walk *w, struct fs_new_dir *d)
+{
+	w->planned = d;
+	w->dir = d->ino;
+	return 0;
+}
+
+/* Into the directory of that name, planned if it may be; a symlink goes into the text. */
 static int enter(struct fs_walk *w, struct slice name)
 {
 	for (unsigned tries = 0; tries < MAKE_TRIES; tries++) {
 		struct fs_name n;
-		fs_ino made;
+		struct fs_new_dir *d;
 		int err = fs__name_init(w->fs, w->dir, name, &n);
 
-		if (!err)
+		if (!err && w->plan && (d = fs__new_dir_find(w->plan, &n)) != NULL)
+			return enter_planned(w, d);
+		if (!err && !w->planned)
 			err = fs__name_get(w->fs, &n);
 		if (!err && n.present)
 			err = fs__rely_on_name(w->by, &n);
@@ -108,15 +103,11 @@ static int enter(struct fs_walk *w, struct slice name)
 			w->dir = n.entry.ino;
 			return 0;
 		}
-		if (!w->make)
+		if (!w->makes)
 			return ERR_NOT_FOUND;
-		err = make_dir(w, name, &made);
-		if (!err)
-			err = fs__rely_on_found(w->by, w->dir, name, made);
-		if (!err)
-			w->dir = made;
+		err = fs__new_dir_plan(w, &n, &d);
 		if (err != ERR_EXISTS)
-			return err;
+			return err ? err : enter_planned(w, d);
 	}
 	return ERR_BUSY;
 }
@@ -124,8 +115,14 @@ static int enter(struct fs_walk *w, struct slice name)
 static int go_up(struct fs_walk *w)
 {
 	struct fs_inode rec;
-	int err = fs__inode_get(w->fs, w->dir, &rec);
+	int err;
 
+	if (w->planned) {
+		w->dir = w->planned->n.dir;
+		w->planned = w->planned->above;
+		return 0;
+	}
+	err = fs__inode_get(w->fs, w->dir, &rec);
 	if (err || rec.nlink == 0)
 		return err && err != ERR_STALE ? err : ERR_NOT_FOUND;
 	if (w->dir == w->by->top)
@@ -148,7 +145,7 @@ int fs__walk_on(struct fs_walk *w)
 		w->name = (struct slice){0};
 		if (name.len == 0)
 			return 0;
-		err = w->searched == w->dir ? 0 : fs__may(w->by, w->dir, FS_MAY_SEARCH);
+		err = w->searched == w->dir ? 0 : fs__walk_may(w, FS_MAY_SEARCH);
 		if (err)
 			return err;
 		w->searched = w->dir;
@@ -201,7 +198,7 @@ int fs__path_lookup(struct fs_actor *by, struct slice path, bool follows, struct
 
 	/* Stale: what a name just led to is gone, so the name has changed. */
 	for (unsigned tries = 0; err == ERR_STALE && tries < FS_CONFLICTS_MAX; tries++) {
-		err = fs__walk_begin(&w, by, path, NULL);
+		err = fs__walk_begin(&w, by, path);
 		if (!err)
 			err = lookup_last(&w, follows, a);
 		fs__walk_end(&w);

@@ -35,7 +35,7 @@ int fs__where(struct fs_actor *by, struct slice path, struct fs_where *out)
 	struct fs_key dentry, inode, data;
 	struct fs_attr a;
 	struct fs_walk w;
-	int err = fs__walk_begin(&w, by, path, NULL);
+	int err = fs__walk_begin(&w, by, path);
 
 	if (!err)
 		err = find(&w, &a, &dentry);

@@ -81,8 +81,8 @@ test_mput_names_the_limit_that_it_hit() {
 	mapfile -t items < <(seq -f 'users/%g/name=x' 101)
 	exits 1 'too big: 65 keys' px mput "${items[@]:0:65}"
 	exits 2 'too big: 101 keys, and one call takes at most 64 $' px mput "${items[@]}"
-	exits 1 'too big: the keys need more than the 512 changes .* directory .*keys\); give' px mput "${items[@]:0:52}"
-	px mput "${items[@]:0:51}" # 7 and 3 changes each, as the message says
+	px mput "${items[@]:0:64}"
+	exits 1 'too big: the keys need too many new directories; give' px mput {1..3}"$(printf '/d%.0s' {1..1400})=x"
 	head -c 600K /dev/zero >value
 	exits 1 'too big: the values have 1228800 bytes' px mput a=@value b=@value
 	px put a -f value

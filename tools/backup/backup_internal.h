@@ -150,8 +150,14 @@ void pax__load(void *pointer, const char *name, int *err, struct msg *m);
 int pax__begin(struct pax_writer *p, const struct fs_tree_entry *e, struct msg *m);
 /* The pieces of the runs, in order; and at last no bytes at the file's size. */
 int pax__data(struct pax_writer *p, uint64_t offset, struct slice data, struct msg *m);
-/* The offset of the manifest, or 0. Follows the headers, as a user's file may look like one. */
-uint64_t pax__find_manifest(const struct backup_file *f, struct backup_progress *p);
+
+struct pax_member {	  /* zero-initialise, to begin with the archive */
+	uint64_t at, end; /* of its data, in whole blocks */
+	bool is_manifest;
+	bool may_hide_path; /* it extends the next header, and is large enough for a long path */
+};
+/* Moves on to the header at @at. False, and @member stays: that header is not intact. */
+bool pax__read_member(const struct backup_file *f, uint64_t at, struct pax_member *member);
 bool pax__is_intact_header(const uint8_t *block);
 void pax__put_id(uint8_t *header, uint64_t id);
 uint64_t pax__id_of(const uint8_t *block); /* 0: it has none, or is damaged */

@@ -16,6 +16,7 @@
 #define AT_TAR_MAGIC  257u
 #define HEAD_SIZE_MAX (256u + BACKUP_PATH_SIZE)
 #define FILE_SIZE_MAX (1ull << 53)
+#define NOT_ITS_OWN   "it is cut short, and ends with a manifest that is not its own"
 
 enum { /* offsets in the trailer */
        AT_MANIFEST = 0,
@@ -333,10 +334,9 @@ static uint64_t announced_id(struct backup_file *f)
 	return id;
 }
 
-static int read_head(struct backup_file *f, struct buf *b, struct msg *m)
+static int read_head(struct backup_file *f, uint64_t id, struct buf *b, struct msg *m)
 {
 	struct backup_head *h = &f->head;
-	uint64_t id = announced_id(f);
 	struct dec d;
 	int err = backup__read(f, f->manifest_at,
 			       u64_min(f->records_end - f->manifest_at, HEAD_SIZE_MAX), b, m);
@@ -368,7 +368,7 @@ static int read_head(struct backup_file *f, struct buf *b, struct msg *m)
 	if (dec_end(&d) || h->id == 0 || h->entries == 0 || (h->base == 0) != (h->sequence == 0))
 		return damaged(f, "the head of its manifest is invalid", m);
 	if (id && id != h->id) /* a file's owner can forge a manifest, but does not know the id */
-		return damaged(f, "it is cut short, and ends with a manifest that is not its own", m);
+		return damaged(f, NOT_ITS_OWN, m);
 	return 0;
 }
 
@@ -386,12 +386,37 @@ static int check_copy(struct backup_file *f, uint64_t end, struct buf *b, struct
 	return check_trailer(f, b->data, end, p, m);
 }
 
+/* Without an id, only the tar headers tell the manifest that ends at @end from the contents of a
+ * file. Behind a damaged header, the walk goes on with the next intact one. */
+static int check_member(struct backup_file *f, uint64_t end, struct backup_progress *p,
+			struct msg *m)
+{
+	struct pax_member last = {0};
+
+	for (uint64_t at = 0; at < f->manifest_at;) {
+		int err = backup__tick(p, 0, 0, m);
+
+		if (err)
+			return err;
+		if (pax__read_member(f, at, &last)) {
+			at = last.end;
+		} else {
+			f->state = BACKUP_DAMAGED;
+			at += BACKUP_TAR_BLOCK;
+		}
+	}
+	if (last.end < f->manifest_at ||
+	    (last.is_manifest && last.at == f->manifest_at && last.end == end))
+		return 0;
+	return damaged(f, NOT_ITS_OWN, m);
+}
+
 int backup_open(struct backup_file *f, struct backup_progress *p, struct msg *m)
 {
 	const struct backup_file unread = *f;
 	off_t size = plain_size(f);
 	struct buf b = BUF_INIT;
-	uint64_t end = 0;
+	uint64_t end = 0, id = 0;
 	int err;
 
 	f->size = (uint64_t)size;
@@ -402,8 +427,12 @@ int backup_open(struct backup_file *f, struct backup_progress *p, struct msg *m)
 		err = check_trailer(f, b.data, end, p, m);
 	if (!err && first_copy_size(b.data))
 		err = check_copy(f, f->manifest_at, &b, p, m);
-	if (!err)
-		err = read_head(f, &b, m);
+	if (!err) {
+		id = announced_id(f);
+		err = read_head(f, id, &b, m);
+	}
+	if (!err && !id && f->manifest_at > 0)
+		err = check_member(f, end, p, m);
 	if (err)
 		*f = unread;
 	if (err || compression__met_damage(f->frames))
@@ -412,25 +441,44 @@ int backup_open(struct backup_file *f, struct backup_progress *p, struct msg *m)
 	return err;
 }
 
+/* The last member before the end or the first damage. It is empty unless it is a manifest. */
+static struct pax_member find_manifest(const struct backup_file *f, struct backup_progress *p)
+{
+	struct pax_member last = {0};
+
+	while (backup__tick(p, 0, 0, NULL) == 0 && pax__read_member(f, last.end, &last))
+		continue;
+	return last.is_manifest ? last : (struct pax_member){0};
+}
+
+/* A copy begins or ends with its member. Any other one lies in an attribute of some file. */
+static int find_copy(struct backup_file *f, const struct pax_member *member, uint64_t size,
+		     struct buf *b, struct backup_progress *p)
+{
+	for (uint64_t end = u64_min(member->end, size - size % BACKUP_TAR_BLOCK); end > member->at;
+	     end -= BACKUP_TAR_BLOCK)
+		if (check_copy(f, end, b, p, NULL) == 0 &&
+		    (f->manifest_at == member->at || end == member->end))
+			return 0;
+	return ERR_CORRUPT;
+}
+
 int backup_salvage(struct backup_file *f, struct backup_progress *p)
 {
-	uint64_t start = pax__find_manifest(f, p);
+	struct pax_member member = find_manifest(f, p);
 	off_t size = plain_size(f);
 	struct backup_file found = *f, first = *f;
 	struct buf b = BUF_INIT;
 	uint32_t crc = 0;
-	int err = ERR_CORRUPT;
+	int err = size < 0 ? ERR_CORRUPT : find_copy(&found, &member, (uint64_t)size, &b, p);
 
-	for (off_t end = size - size % BACKUP_TAR_BLOCK; err && start && end > (off_t)start;
-	     end -= BACKUP_TAR_BLOCK)
-		err = check_copy(&found, (uint64_t)end, &b, p, NULL);
-	if (!err && found.manifest_at > start &&
+	if (!err && found.manifest_at > member.at &&
 	    check_copy(&first, found.manifest_at, &b, p, NULL) == 0)
 		found = first; /* it has the checksums of the files */
 	if (!err)
-		err = read_head(&found, &b, NULL);
+		err = read_head(&found, announced_id(&found), &b, NULL);
 	buf_release(&b);
-	if (err || backup__crc(f, 0, start, p, &crc, NULL) != 0 || crc != found.crc)
+	if (err || backup__crc(f, 0, member.at, p, &crc, NULL) != 0 || crc != found.crc)
 		return ERR_CORRUPT;
 	*f = found;
 	f->size = (uint64_t)size;

@@ -16,6 +16,7 @@
 
 #define XATTR_KEY " SCHILY.xattr."
 /* Fields of a tar header. */
+#define NAME_SIZE   100u
 #define AT_UID	    108u
 #define AT_SIZE	    124u
 #define AT_MTIME    136u
@@ -380,7 +381,7 @@ uint64_t pax__id_of(const uint8_t *block)
 	return pax__is_intact_header(block) ? be64_get(block + AT_ID) : 0;
 }
 
-/* ---- finding the last member again ---- */
+/* ---- following the headers ---- */
 
 /* Octal, or binary from 64 GiB on. */
 static uint64_t member_size(const uint8_t *header)
@@ -391,19 +392,30 @@ static uint64_t member_size(const uint8_t *header)
 	return header[AT_SIZE] & 0x80 ? be64_get(header + AT_MTIME - 8) : strtoull(digits, NULL, 8);
 }
 
-uint64_t pax__find_manifest(const struct backup_file *f, struct backup_progress *p)
+/* Any user can give a file this name. If the path has no place in the header, only its end stands
+ * there. */
+static bool names_manifest(const uint8_t *header, const struct pax_member *before)
+{
+	return memcmp(header, BACKUP_MANIFEST, sizeof(BACKUP_MANIFEST)) == 0 &&
+	       !header[AT_PREFIX] && !before->may_hide_path &&
+	       memcmp(header + AT_UID, "000000 ", 7) == 0;
+}
+
+bool pax__read_member(const struct backup_file *f, uint64_t at, struct pax_member *member)
 {
 	struct buf b = BUF_INIT;
-	uint64_t at = 0, found = 0;
+	bool intact = backup__read(f, at, BACKUP_TAR_BLOCK, &b, NULL) == 0 &&
+		      pax__is_intact_header(b.data) && member_size(b.data) < INT64_MAX;
 
-	while (backup__read(f, at, BACKUP_TAR_BLOCK, &b, NULL) == 0 && b.data[AT_CHECKSUM] &&
-	       member_size(b.data) < INT64_MAX && backup__tick(p, 0, 0, NULL) == 0) {
-		at += BACKUP_TAR_BLOCK;
-		if (memcmp(b.data, BACKUP_MANIFEST, sizeof(BACKUP_MANIFEST)) == 0 &&
-		    !b.data[AT_PREFIX] && memcmp(b.data + AT_UID, "000000 ", 7) == 0)
-			found = at;
-		at += in_blocks(member_size(b.data));
+	if (intact) {
+		uint64_t size = member_size(b.data);
+
+		*member = (struct pax_member){.at = at + BACKUP_TAR_BLOCK,
+					      .end = at + BACKUP_TAR_BLOCK + in_blocks(size),
+					      .is_manifest = names_manifest(b.data, member),
+					      .may_hide_path =
+						      b.data[AT_TYPE] == 'x' && size > NAME_SIZE};
 	}
 	buf_release(&b);
-	return found;
+	return intact;
 }

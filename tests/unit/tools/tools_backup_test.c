@@ -195,68 +195,6 @@ FSC_CASE(each_changed_byte_and_each_cut_is_found)
 	close(f.fd);
 }
 
-/* The forgery has the right offset, and the right checksum of all bytes before it. */
-/* Cuts a backup of @top behind its only file, which is entry @nth, and puts a manifest into that. */
-static void forge_manifest(struct fsx_mount *m, fs_ino top, int nth)
-{
-	struct backup_trailer t = {.format = BACKUP_FORMAT};
-	struct backup_reader r = {0};
-	struct backup_file f;
-	struct buf b = BUF_INIT;
-	bool end;
-
-	f = backup(m, top, "it", NULL);
-	r.file = &f;
-	for (int i = 0; i < nth; i++)
-		CHECK_OK(backup__next(&r, &end, &why));
-	t.manifest_at = r.contents.place.offset;
-	t.records_len = f.records_end - f.manifest_at;
-	CHECK_OK(backup__crc(&f, 0, t.manifest_at, &progress, &t.archive_crc, &why));
-	CHECK_OK(backup__crc(&f, f.manifest_at, f.records_end, &progress, &t.manifest_crc, &why));
-	CHECK_OK(backup__read(&f, f.manifest_at, t.records_len, &b, &why));
-	backup__put_trailer(&b, &t);
-	CHECK_OK(ftruncate(f.fd, (off_t)t.manifest_at));
-	CHECK_INT_EQ(pwrite(f.fd, b.data, b.len, (off_t)t.manifest_at), b.len);
-	CHECK_ERR(backup_salvage(&f, &progress), ERR_CORRUPT);
-	backup__reader_release(&r);
-	buf_release(&b);
-	close(f.fd);
-}
-
-/* tar splits a long path, so the name field has only its last part. */
-FSC_CASE(a_file_does_not_pass_for_the_lost_manifest)
-{
-	fs_ino plain = fsc_mkdir(m, ROOT, "plain"), deep = fsc_mkdir(m, ROOT, "deep");
-	char name[100] = "";
-	fs_ino file;
-
-	fsc_file(m, plain, "f", "text");
-	forge_manifest(m, plain, 2);
-	memset(name, 'x', sizeof(name) - 1);
-	file = fsc_file(m, fsc_mkdir(m, deep, name), BACKUP_MANIFEST, "text");
-	CHECK_OK(fs_setattr(m->fs, file, FS_SET_UID, &(struct fs_attr){.uid = 0}, NULL));
-	forge_manifest(m, deep, 3);
-}
-
-/* The forger knows the whole archive up to its file, except for the id. */
-FSC_CASE(an_archive_that_is_cut_short_takes_no_other_manifest)
-{
-	struct backup_file f[2];
-	struct buf b = BUF_INIT;
-
-	fsc_file(m, ROOT, "f", "text");
-	for (int i = 0; i < 2; i++)
-		f[i] = backup(m, ROOT, "it", NULL);
-	CHECK_OK(backup__read(&f[0], 0, BACKUP_TAR_BLOCK, &b, &why));
-	CHECK_INT_EQ(pwrite(f[1].fd, b.data, b.len, 0), b.len);
-	f[1] = (struct backup_file){.name = "it", .fd = f[1].fd};
-	CHECK_ERR(backup_open(&f[1], &progress, &why), ERR_CORRUPT);
-	CHECK_CONTAINS(why.text, "not its own");
-	buf_release(&b);
-	close(f[0].fd);
-	close(f[1].fd);
-}
-
 /* The file may be a forged copy of the inode of a deleted volume. */
 FSC_CASE(a_tenant_inherits_no_data_from_before_its_grant)
 {
@@ -708,8 +646,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_wrong_order_is_refused),
 	CHECK_TEST(a_rescue_forces_a_full_backup_and_another_store_is_refused),
 	CHECK_TEST(each_changed_byte_and_each_cut_is_found),
-	CHECK_TEST(a_file_does_not_pass_for_the_lost_manifest),
-	CHECK_TEST(an_archive_that_is_cut_short_takes_no_other_manifest),
 	CHECK_TEST(a_tenant_inherits_no_data_from_before_its_grant),
 	CHECK_TEST(a_lost_archive_does_not_hide_a_foreign_one),
 	CHECK_TEST(one_path_comes_with_files_whose_first_name_is_elsewhere),

@@ -73,6 +73,7 @@ static bool parse_row(char *line, struct mount_row *out)
 	r.source = next_field(&rest);
 	options = next_field(&rest);
 	r.flags |= flags_of(options) & ST_RDONLY;
+	r.allow_other = lists(options, slice_str("allow_other"));
 	owner = strstr(options, ",user_id=");
 	r.owner = owner ? (uid_t)strtoul(owner + strlen(",user_id="), NULL, 10) : 0;
 	*out = r;

@@ -15,7 +15,7 @@ struct mount_row {
 	const char *source; /* of paxfs: the endpoints, or fsname= */
 	const char *type;
 	uid_t owner;	    /* of FUSE: who has mounted it */
-	bool paxfs, autofs, idmapped;
+	bool paxfs, autofs, idmapped, allow_other;
 	/* ST_RDONLY, ST_NOSUID, ST_NODEV, ST_NOEXEC: the same bits as MS_... */
 	unsigned long flags;
 };

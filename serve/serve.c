@@ -281,6 +281,15 @@ static int admit(struct serve *s, const struct kv_file_call *f)
 	return err;
 }
 
+/* The kernel names the groups only on a Unix socket. serve__user_of() refuses the others. */
+static bool is_shut_out(const struct serve *s, const struct kv_file_call *f)
+{
+	const struct net_who *who = net_conn_who(f->conn);
+
+	return !f->export && who->proof == NET_PROOF_UNIX && s->admits &&
+	       !s->admits(s->admits_ctx, who);
+}
+
 static void on_call(struct kv_file_hook *hook, const struct kv_file_call *f)
 {
 	struct serve *s = container_of(hook, struct serve, hook);
@@ -292,7 +301,7 @@ static void on_call(struct kv_file_hook *hook, const struct kv_file_call *f)
 	}
 	s->node = f->node;
 	s->tracer = f->tracer;
-	err = admit(s, f);
+	err = is_shut_out(s, f) ? ERR_PERM : admit(s, f);
 	if (err)
 		reply(f->conn, f->id, err, (struct slice){0});
 }
@@ -362,6 +371,13 @@ struct serve *serve_new(struct loop *l)
 	LIST_INIT(&s->seats);
 	s->state_changed.newest_first = true;
 	return s;
+}
+
+void serve_screen_users(struct serve *s, bool (*admits)(void *ctx, const struct net_who *who),
+			void *ctx)
+{
+	s->admits = admits;
+	s->admits_ctx = ctx;
 }
 
 struct kv_file_hook *serve_hook(struct serve *s)

@@ -3,12 +3,17 @@
 #define PAXFS_SERVE_SERVE_H
 
 #include "kv/node/node.h"
+#include "net/guard.h"
 
 struct serve;
 
 /* Opens nothing before the first call. */
 struct serve *serve_new(struct loop *l);
 struct kv_file_hook *serve_hook(struct serve *s); /* for kv_node_config; lives as long as @s */
+
+/* Asks @admits, on the loop, before each call of a user of this machine who has no key. */
+void serve_screen_users(struct serve *s, bool (*admits)(void *ctx, const struct net_who *who),
+			void *ctx);
 
 /* Before kv_node_stop: refuses new calls, and ends the others and its session within about a second.
  * Then the loop calls @done. */

@@ -148,7 +148,8 @@ static int try_change(struct attempt *t, const struct fs_call *call)
 
 static bool is_refusal(int err)
 {
-	return err == ERR_ACCESS || err == ERR_UNSUPPORTED || err == ERR_UNTRUSTED || err == ERR_PROTO;
+	return err == ERR_ACCESS || err == ERR_PERM || err == ERR_UNSUPPORTED ||
+	       err == ERR_UNTRUSTED || err == ERR_PROTO;
 }
 
 static int ask_any(struct serve_client *c, const struct fs_call *q, struct fs_answer *a)
@@ -161,6 +162,7 @@ static int ask_any(struct serve_client *c, const struct fs_call *q, struct fs_an
 	for (uint32_t tries = 1; now < end_ns; tries++) {
 		t.patience_ns = u64_min(t.patience_ns, end_ns - now);
 		err = fs_call_changes(q) ? try_change(&t, q) : try_read(&t, q);
+		c->is_shut_out = err == ERR_PERM || (err && c->is_shut_out);
 		c->proven = !err && t.result != ERR_TIMEOUT;
 		if (!err || err == ERR_INTERRUPTED || err == ERR_NOMEM)
 			return err ? err : t.result;

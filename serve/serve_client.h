@@ -18,6 +18,7 @@ struct serve_client { /* borrows everything; makes one call at a time */
 	uint32_t groups[SERVE_GROUPS_MAX];
 	uint32_t node; /* the one to ask next: any number */
 	bool proven;   /* that node has answered the last call */
+	bool is_shut_out; /* the last call has failed because the local store is private */
 };
 
 /* Sets `user`: the ids, groups and umask of this process, and the protections of this machine. */

@@ -54,6 +54,8 @@ struct serve {
 	struct env *env;
 	struct kv_node *node;
 	struct tracer *tracer; /* may be NULL */
+	bool (*admits)(void *ctx, const struct net_who *who); /* may be NULL */
+	void *admits_ctx;
 	struct env_timer tick;
 	LIST_HEAD(, serve_seat) seats;
 	uint32_t running; /* seats */

@@ -116,6 +116,11 @@ int cli_store_error(struct cli_session *s, const char *what, int err)
 	what = what ? what : "";
 	if (s->keyring->trust.trouble >= KV_TROUBLE_ROLE && tell_refusal(s, err))
 		return code;
+	if (s->files.is_shut_out)
+		return cli_error(
+			CLI_FAILED,
+			"permission denied: this local store is private, because you can reach "
+			"neither its data directory nor its mount; ask its owner");
 	if (err == ERR_NOSPACE) {
 		struct msg m = {"no space left in the store"};
 

@@ -40,6 +40,7 @@
 #include "tools/commands/deploy/node_data.h"
 #include "tools/commands/deploy/node_successor.h"
 #include "tools/commands/deploy/service.h"
+#include "tools/local/local_privacy.h"
 
 static const char help[] =
 	"usage: paxfs node --id N --listen ADDRESS --data DIR [--join A,B,C] [OPTIONS]\n"
@@ -71,6 +72,7 @@ struct node_run {
 	struct kv_node *node;
 	enum kv_node_failure failure;
 	struct serve *serve;
+	struct local_privacy privacy;
 	struct recorder *recorder;
 	struct exporter *exporter;
 	struct console *console;
@@ -371,6 +373,8 @@ static int start(struct node_run *r)
 		err = exporter_new(r->loop, r->args.metrics, &r->exporter, &m);
 	if (!err) {
 		r->serve = serve_new(r->loop);
+		r->privacy.node_dir = r->args.cfg.dir;
+		serve_screen_users(r->serve, local_privacy_admits, &r->privacy);
 		r->args.cfg.files = serve_hook(r->serve);
 		r->args.cfg.quotas = true;
 		r->args.cfg.weigh_deleted = fs_volumes_weigh_deleted;

@@ -30,7 +30,8 @@ struct walk {
 	enum mounted_links links;
 	int fd;		      /* a directory, or a file that is a mount point */
 	struct mount_row row; /* of `fd`; without a line if the kernel does not list it */
-	bool was_inside;
+	bool was_inside, strays, for_key;
+	int depth; /* of `fd` below the start */
 	char *text;
 	const char *rest; /* of `text`, from `fd` on */
 	unsigned followed;
@@ -80,8 +81,10 @@ static int move_to(struct walk *w, int fd)
 		close(w->fd);
 	w->fd = fd;
 	id = mount_of(fd);
-	if (id != w->row.id)
+	if (id != w->row.id) {
 		find_row(&w->row, id);
+		w->strays |= w->was_inside;
+	}
 	w->was_inside |= w->row.paxfs;
 	return 0;
 }
@@ -105,6 +108,7 @@ static int follow(struct walk *w, const char *name, const char *behind)
 	text = mem_must_printf("%.*s%s", (int)n, target, behind);
 	mem_free(w->text);
 	w->rest = w->text = text;
+	w->strays |= text[0] == '/';
 	return text[0] == '/' ? move_to(w, open("/", OPEN_NAME)) : 0;
 }
 
@@ -122,6 +126,8 @@ static int pass_other_than_dir(struct walk *w, const char *name, const char *beh
 	if (fstat(fd, &st) != 0)
 		st.st_mode = 0;
 	close(fd);
+	if (w->links == MOUNTED_OPEN && S_ISLNK(st.st_mode))
+		return follow(w, name, behind);
 	if (w->row.paxfs && (!*behind || w->links == MOUNTED_AS_NAME))
 		return ARRIVED;
 	if (!S_ISLNK(st.st_mode))
@@ -146,6 +152,8 @@ static int step(struct walk *w)
 	if (fd < 0)
 		return errno == ENOENT ? ARRIVED : errno;
 	w->rest += n;
+	w->depth += strcmp(name, "..") == 0 ? -1 : strcmp(name, ".") != 0;
+	w->strays |= w->depth < 0;
 	return move_to(w, fd);
 }
 
@@ -246,8 +254,11 @@ static int make_key(const struct walk *w, struct mounted_path *p)
 	if ((size_t)n < place || strncmp(real, w->row.place, place) != 0 || n == sizeof(real))
 		return n == sizeof(real) ? ENAMETOOLONG : ESTALE;
 	error = add_subdir(&key, link, p);
+	if (!error && w->for_key && getxattr(link, STORE_XATTR, p->store, sizeof(p->store) - 1) < 0)
+		error = errno == ENODATA || errno == EOPNOTSUPP ? 0 : errno;
 	if (error)
 		return error;
+	p->strays = w->strays;
 	buf_add_slice(&key, slice_str(root_of(w)));
 	p->literal = literal_key(p->typed, slice_of(w->row.place, place), buf_slice(&key));
 	buf_add(&key, real + place, n > 1 ? (size_t)n - place : 0);
@@ -300,9 +311,10 @@ static void end_walk(struct walk *w)
 	mem_free(w->text);
 }
 
-int mounted_resolve(const char *path, enum mounted_links links, struct mounted_path *out)
+static int resolve(const char *path, enum mounted_links links, bool for_key,
+		   struct mounted_path *out)
 {
-	struct walk w = {.links = links, .fd = -1, .rest = path};
+	struct walk w = {.links = links, .fd = -1, .rest = path, .for_key = for_key};
 	bool relative = path[0] != '/';
 	/* "." would need the right to search the directory. */
 	int rc, error = move_to(&w, open(relative ? "/proc/self/cwd" : "/", O_PATH | O_CLOEXEC));
@@ -310,7 +322,8 @@ int mounted_resolve(const char *path, enum mounted_links links, struct mounted_p
 	*out = (struct mounted_path){.typed = path, .top = FS_ROOT_INO};
 	if (error && relative)
 		error = move_to(&w, open(".", OPEN_NAME));
-	if (relative && (error ? error == ENOENT || error == ESTALE : is_removed(w.fd))) {
+	if (relative && (!for_key || w.row.paxfs) &&
+	    (error ? error == ENOENT || error == ESTALE : is_removed(w.fd))) {
 		rc = cli_error(CLI_FAILED, "%s: the working directory was removed; change into "
 					   "another one, or give a full path", path);
 	} else {
@@ -320,6 +333,33 @@ int mounted_resolve(const char *path, enum mounted_links links, struct mounted_p
 	}
 	end_walk(&w);
 	return rc;
+}
+
+int mounted_resolve(const char *path, enum mounted_links links, struct mounted_path *out)
+{
+	return resolve(path, links, false, out);
+}
+
+/* The table does not list a detached mount, in which the working directory may lie. */
+static bool may_meet_mount(const char *path)
+{
+	unsigned start = path[0] == '/' ? 0 : mount_of(AT_FDCWD);
+	bool any = false, is_listed = start == 0;
+
+	for (struct mount_scan s = {0}; mount_scan_next(&s);) {
+		any |= s.row.paxfs;
+		is_listed |= s.row.id == start;
+	}
+	return any || !is_listed;
+}
+
+int mounted_resolve_key(const char *path, enum mounted_links links, struct mounted_path *out)
+{
+	if (*path && may_meet_mount(path))
+		return resolve(path, links, true, out);
+	*out = (struct mounted_path){
+		.typed = path, .key = mem_must_strdup(path), .top = FS_ROOT_INO};
+	return CLI_OK;
 }
 
 static bool has_source(const struct mount_row *row, const char *source)
@@ -394,7 +434,7 @@ void mounted_choose_store(const struct mounted_path *p, struct cli_client_option
 	o->endpoints = chosen = cli_resolve_list(p->source, &(struct msg){""});
 }
 
-static int find_anchor(struct fs *fs, const struct mounted_path *p)
+static int find_anchor(struct fs *fs, const struct mounted_path *p, fs_ino *ino)
 {
 	struct fs_attr a = {.ino = FS_ROOT_INO};
 	int err = 0;
@@ -403,13 +443,15 @@ static int find_anchor(struct fs *fs, const struct mounted_path *p)
 		n = strcspn(p->key + at, "/");
 		err = fs_lookup(fs, a.ino, slice_of(p->key + at, n), &a);
 	}
-	return err || fs_ino_shown(a.ino) == volume_strip(p->anchor_ino) ? err : ERR_NOT_FOUND;
+	*ino = a.ino;
+	return err;
 }
 
 int mounted_verify(struct cli_session *s, const struct mounted_path *p)
 {
 	struct fs_backend backend;
 	struct fs *own = NULL;
+	fs_ino ino = 0;
 	int err = 0;
 
 	if (p->anchor_len == 0 || s->role < KV_ROLE_READER || s->keyring->trust.who.pass.mirror ||
@@ -420,8 +462,15 @@ int mounted_verify(struct cli_session *s, const struct mounted_path *p)
 		err = fs_open(&backend, &(struct fs_options){.observer = true}, &own, NULL);
 	}
 	if (!err)
-		err = find_anchor(own ? own : s->fs, p);
+		err = find_anchor(own ? own : s->fs, p, &ino);
 	fs_close(own);
+	return mounted_judge(s, p, err, ino);
+}
+
+int mounted_judge(struct cli_session *s, const struct mounted_path *p, int err, fs_ino ino)
+{
+	if (!err && fs_ino_shown(ino) != volume_strip(p->anchor_ino))
+		err = ERR_NOT_FOUND;
 	if (err != ERR_NOT_FOUND && err != ERR_NOT_DIR && err != ERR_STALE)
 		return err ? cli_store_error(s, p->typed, err) : CLI_OK;
 	return cli_error(CLI_FAILED,

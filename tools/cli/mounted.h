@@ -14,6 +14,7 @@ enum mounted_links {
 	MOUNTED_INSPECT, /* the same, and a path in a transaction stands for the live file */
 	MOUNTED_REFUSE,	 /* for a command that changes files: any user may have planted the link */
 	MOUNTED_AS_NAME, /* for a path in a snapshot, where the link may be a directory */
+	MOUNTED_OPEN,	 /* as MOUNTED_FOLLOW, but it also follows one at the end, as open(2) does */
 };
 
 struct mounted_path {
@@ -25,14 +26,19 @@ struct mounted_path {
 	size_t top_len;	   /* so many bytes of the key lead there */
 	unsigned mount_id;
 	char *literal; /* a key with the links as typed; NULL unless the path names the mount point */
+	bool strays; /* the way has an absolute link, rises above its start, or leaves a mount */
+	char store[33]; /* only from mounted_resolve_key: STORE_XATTR; "": the file has none */
 
-	/* private: the key's first bytes lead to this inode, if the kernel knows the present names */
+	/* The key's first bytes lead to this inode, if the kernel knows the present names. */
 	size_t anchor_len;
 	uint64_t anchor_ino;
 };
 
 /* The end of @path may be missing. Release @out, also after a failure. */
 int mounted_resolve(const char *path, enum mounted_links links, struct mounted_path *out);
+/* The same for a command that mostly gets plain keys. If no mount of paxfs can be meant, it asks no file
+ * system, and takes a removed working directory. */
+int mounted_resolve_key(const char *path, enum mounted_links links, struct mounted_path *out);
 /* Resolves @p anew by `typed`, `source` and `mount_id`, as MOUNTED_INSPECT, in any thread. It
  * prints nothing, and returns an errno. ENOENT: the path leads to no key; EXDEV: to a file outside
  * that source's mounts; ENOTCONN: the mount has ended. */
@@ -46,6 +52,8 @@ void mounted_choose_store(const struct mounted_path *p, struct cli_client_option
 /* Does the key lead to the same place in the store? The kernel keeps the old name of a working
  * directory or a bind mount that another mount has renamed. The role user cannot ask, and passes. */
 int mounted_verify(struct cli_session *s, const struct mounted_path *p);
+/* Its verdict, for a caller who has looked the anchor up, with the result @err and @ino. */
+int mounted_judge(struct cli_session *s, const struct mounted_path *p, int err, fs_ino ino);
 
 /* The source of the paxfs mount that has the working directory. The caller's; NULL: there is none. */
 char *mounted_here(void);

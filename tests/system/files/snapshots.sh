@@ -63,10 +63,10 @@ test_reading_and_comparing() {
 	touch later
 	exits 0 'created snapshot two' snap create two
 	rmdir empty
-	prints old px get --at one p/report
-	prints 'p/report=new\n;p/src/large (absent)' px mget --at two p/report p/src/large
-	px get --at one p/src/large | cmp - "$T/large"
-	px ls --at one p/src -o json | jq -se 'map(.name) | sort == ["deep", "large", "link", "symlink"]'
+	prints old px get --at one ./report
+	prints '/p/report=new\n;./src/large (absent)' px mget --at two /p/report ./src/large
+	px get --at one /p/src/large | cmp - "$T/large"
+	px ls --at one /p/src -o json | jq -se 'map(.name) | sort == ["deep", "large", "link", "symlink"]'
 	prints 'A p/later;R p/src/deep/ -> p/moved/;M p/private;M p/report;D p/src/large;M p/src/link' snap diff one two
 	prints 'D p/empty/' snap diff two
 	prints 'M p/report' snap diff one --path report
@@ -113,7 +113,7 @@ test_all_nodes_restart() {
 		([.snapshots[] | select(.state == "ready").kind] | unique == ["daily", "hourly", "manual"])'
 	prints 'schedule: none; publish new ones' snap schedule --hourly 0 --daily 0 --publish
 	prints 'schedule: none' snap schedule --no-publish
-	px get --at one p/src/large | cmp - "$T/large"
+	px get --at one /p/src/large | cmp - "$T/large"
 }
 test_restoring_beside_and_in_place() {
 	cd "$MNT/p"

@@ -317,7 +317,7 @@ test_net_changes_in_a_full_volume() {
 	done
 	px txn -- sh -ec 'cp big bag; rm big' 3<big 2>&1 | grep 'reached its quota' # it stays open
 	px txn -q -- bash -ec 'cp big bag; rm big old*; touch new{1..300}'
-	head -c 12M /dev/zero | px put "$NAME/bag" -f -
+	head -c 12M /dev/zero | px put "/$NAME/bag" -f -
 	px snapshot restore good "$V" --yes
 	cmp big "$T/big"
 	px snapshot rm good

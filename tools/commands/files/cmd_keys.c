@@ -93,16 +93,14 @@ static int mput_too_big(struct cli_session *s, const struct kv_args *a, const st
 {
 	size_t bytes = 0;
 
-	static_assert(TXN_MUTS_MAX == 512 && WRITE_SIZE_MAX == 1u << 20, "the texts name both");
+	static_assert(WRITE_SIZE_MAX == 1u << 20, "the text names it");
 	for (int i = 0; i < a->word_count; i++)
 		bytes += items[i].value.len;
 	if (bytes > WRITE_SIZE_MAX)
 		return cli_error(CLI_FAILED,
 				 "mput: too big: the values have %zu bytes together, and one call takes "
 				 "at most 1 MiB; use `paxfs txn` on a mount", bytes);
-	return too_big(s, a,
-		       "the keys need more than the 512 changes of one transaction (7 for a small new "
-		       "key, and 3 for each directory that gains or loses keys)",
+	return too_big(s, a, "the keys need too many new directories",
 		       "give fewer keys, or use `paxfs txn` on a mount");
 }
 
@@ -110,14 +108,14 @@ static int mput_too_big(struct cli_session *s, const struct kv_args *a, const st
 static const char *culprit(struct cli_session *s, const struct kv_args *a, int err)
 {
 	for (int i = 0; i < a->word_count; i++) {
-		struct slice key = slice_str(a->words[i]);
+		struct slice key = slice_str(a->paths[i].key);
 		bool is_dir;
 		int own = kv_stat(s, key, true, &is_dir);
 
 		if (!own && err == ERR_ACCESS)
 			own = kv_call_on(s, key, (struct fs_call){.verb = FS_MGET}, NULL);
 		if (own == err || (!own && err == ERR_IS_DIR && is_dir))
-			return a->words[i];
+			return a->paths[i].key;
 	}
 	return "mget";
 }
@@ -133,11 +131,11 @@ static int do_mget(struct cli_session *s, void *ctx)
 	int rc = CLI_OK, err;
 
 	for (uint32_t i = 0; i < n; i++)
-		items[i].path = slice_str(a->words[i]);
+		items[i].path = slice_str(a->paths[i].key);
 	err = kv_call(s, &(struct fs_call){.verb = FS_MGET, .items = items, .count = n}, &got);
 	dec_init(&d, buf_slice(&got.data));
 	for (uint32_t i = 0; i < n && !err && rc == CLI_OK; i++)
-		rc = fs_entry_next(&d, &entry) ? show(a, a->words[i], &entry)
+		rc = fs_entry_next(&d, &entry) ? show(a, a->paths[i].typed, &entry)
 					       : kv_fail(s, "mget", ERR_PROTO);
 	fs_answer_release(&got);
 	mem_free(items);
@@ -155,19 +153,16 @@ int cmd_mget(int argc, char **argv)
 }
 
 /* One word of mput. The value of =@FILE goes to @file. */
-static int parse_item(char *word, struct fs_kv_item *it, struct buf *file)
+static int parse_item(const char *word, const struct kv_path *k, struct fs_kv_item *it,
+		      struct buf *file)
 {
-	char *eq = strchr(word, '=');
+	const char *eq = word + strlen(k->typed);
 	int err;
 
-	if (word[0] == '-' && !eq) {
-		it->path = slice_str(word + 1);
-		it->absent = true;
+	it->path = slice_str(k->key);
+	it->absent = k->is_name;
+	if (it->absent)
 		return CLI_OK;
-	}
-	if (!eq || eq == word)
-		return cli_usage("mput", "\"%s\" is not KEY=VALUE, KEY=@FILE or -KEY", word);
-	it->path = slice_of(word, (size_t)(eq - word));
 	it->value = slice_str(eq + 1);
 	if (eq[1] != '@')
 		return CLI_OK;
@@ -178,18 +173,12 @@ static int parse_item(char *word, struct fs_kv_item *it, struct buf *file)
 
 static int fail_item(struct cli_session *s, const struct kv_args *a, uint32_t failed, int err)
 {
-	char *key;
-	int rc;
-
 	if (failed >= (uint32_t)a->word_count)
 		return kv_fail_change(s, "the keys", err);
-	key = mem_must_strdup(a->words[failed] + (a->words[failed][0] == '-'));
-	key[strcspn(key, "=")] = '\0';
-	rc = err == ERR_INVAL
-		     ? cli_error(CLI_FAILED, "%s appears twice, or is not a regular file", key)
-		     : kv_fail_change(s, key, err);
-	mem_free(key);
-	return rc;
+	if (err == ERR_INVAL)
+		return cli_error(CLI_FAILED, "%s appears twice, or is not a regular file",
+				 a->paths[failed].key);
+	return kv_fail_change(s, a->paths[failed].key, err);
 }
 
 static int do_mput(struct cli_session *s, void *ctx)
@@ -202,7 +191,7 @@ static int do_mput(struct cli_session *s, void *ctx)
 	int rc = CLI_OK, err;
 
 	for (uint32_t i = 0; i < n && rc == CLI_OK; i++)
-		rc = parse_item(a->words[i], &items[i], &files[i]);
+		rc = parse_item(a->words[i], &a->paths[i], &items[i], &files[i]);
 	if (rc == CLI_OK) {
 		err = kv_call(s, &(struct fs_call){.verb = FS_MPUT, .items = items, .count = n}, &done);
 		if (err == ERR_TOO_BIG)
@@ -257,7 +246,7 @@ static void value_text(struct slice v, char out[4 * SHOWN_MAX + 16])
 static int other_value(struct cli_session *s, const struct kv_args *a, struct slice now)
 {
 	char is[4 * SHOWN_MAX + 16], not [4 * SHOWN_MAX + 16];
-	const char *key = a->words[0];
+	const char *key = a->paths[0].key;
 	int rc = kv_write_out(a, now);
 
 	if (rc)
@@ -276,7 +265,8 @@ static int other_value(struct cli_session *s, const struct kv_args *a, struct sl
 static int do_cas(struct cli_session *s, void *ctx)
 {
 	struct kv_args *a = ctx;
-	struct fs_kv_item it = {.path = slice_str(a->words[0]), .value = slice_str(a->words[1])};
+	struct fs_kv_item it = {.path = slice_str(a->paths[0].key),
+				.value = slice_str(a->words[1])};
 	struct fs_call q = {.verb = FS_CAS,
 			    .items = &it,
 			    .count = 1,
@@ -288,7 +278,7 @@ static int do_cas(struct cli_session *s, void *ctx)
 	if (err == ERR_CONDITION || (err == ERR_EXISTS && a->absent))
 		rc = other_value(s, a, buf_slice(&current.data));
 	else
-		rc = err ? kv_fail_change(s, a->words[0], err) : CLI_OK;
+		rc = err ? kv_fail_change(s, a->paths[0].key, err) : CLI_OK;
 	fs_answer_release(&current);
 	return rc;
 }
@@ -306,15 +296,16 @@ static bool is_top(const char *key)
 static int do_swap(struct cli_session *s, void *ctx)
 {
 	struct kv_args *a = ctx;
-	struct fs_kv_item two[] = {{.path = slice_str(a->words[0])}, {.path = slice_str(a->words[1])}};
+	struct fs_kv_item two[] = {{.path = slice_str(a->paths[0].key)},
+				   {.path = slice_str(a->paths[1].key)}};
 	int err = kv_call(s, &(struct fs_call){.verb = FS_SWAP, .items = two, .count = 2}, NULL);
 
 	if (err == ERR_NOT_FOUND) /* which? */
-		return kv_fail(s, a->words[kv_stat(s, two[0].path, false, NULL) == 0], err);
+		return kv_fail(s, a->paths[kv_stat(s, two[0].path, false, NULL) == 0].key, err);
 	if (err == ERR_INVAL)
 		return cli_error(CLI_FAILED, "cannot exchange %s and %s: one contains the other",
-				 a->words[0], a->words[1]);
-	if (err == ERR_BUSY && (is_top(a->words[0]) || is_top(a->words[1])))
+				 a->paths[0].key, a->paths[1].key);
+	if (err == ERR_BUSY && (is_top(a->paths[0].key) || is_top(a->paths[1].key)))
 		return cli_error(CLI_FAILED, "cannot exchange the root directory");
 	return err ? kv_fail_change(s, "both keys", err) : CLI_OK;
 }

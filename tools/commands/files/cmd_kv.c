@@ -52,17 +52,17 @@ static int do_get(struct cli_session *s, void *ctx)
 {
 	struct kv_args *a = ctx;
 	struct fs_answer got = {.ino = 0};
-	int err = get_value(s, slice_str(a->words[0]), &got), rc;
+	int err = get_value(s, slice_str(a->paths[0].key), &got), rc;
 
 	if (err == ERR_TOO_BIG) {
 		rc = cli_error(CLI_FAILED, "%s is larger than 256 MiB: read it through a mount",
-			       a->words[0]);
+			       a->paths[0].key);
 	} else if (err) {
-		rc = kv_fail(s, a->words[0], err);
+		rc = kv_fail(s, a->paths[0].key, err);
 	} else if (s->options->json) {
 		json_t *o = json_object();
 
-		json_put_text(o, "key", a->words[0]);
+		json_put_text(o, "key", a->paths[0].typed);
 		json_object_set_new(o, "version", json_integer((json_int_t)got.version));
 		json_put_value(o, "value", buf_slice(&got.data));
 		rc = json_print(o, JSON_COMPACT);
@@ -109,10 +109,11 @@ static int do_put(struct cli_session *s, void *ctx)
 		return cli_usage("put", "give a value or --file, not both");
 	rc = take_value(a, &value);
 	if (rc == CLI_OK) {
-		struct fs_kv_item it = {.path = slice_str(a->words[0]), .value = buf_slice(&value)};
+		struct fs_kv_item it = {.path = slice_str(a->paths[0].key),
+					.value = buf_slice(&value)};
 
 		err = kv_call(s, &(struct fs_call){.verb = FS_PUT, .items = &it, .count = 1}, NULL);
-		rc = err ? kv_fail_change(s, a->words[0], err) : CLI_OK;
+		rc = err ? kv_fail_change(s, a->paths[0].key, err) : CLI_OK;
 	}
 	buf_release(&value);
 	return rc;
@@ -130,10 +131,11 @@ static int do_del(struct cli_session *s, void *ctx)
 
 	/* a store that does not answer for one does not for the rest */
 	for (int i = 0; i < a->word_count && rc != CLI_UNREACHABLE; i++) {
-		int err = kv_call_on(s, slice_str(a->words[i]), (struct fs_call){.verb = FS_DEL}, NULL);
+		int err = kv_call_on(s, slice_str(a->paths[i].key),
+				     (struct fs_call){.verb = FS_DEL}, NULL);
 
 		if (err)
-			rc = kv_fail_change(s, a->words[i], err);
+			rc = kv_fail_change(s, a->paths[i].key, err);
 	}
 	return rc;
 }
@@ -201,7 +203,7 @@ static int print_entry(const struct kv_args *a, const struct fs_entry *d)
 static int do_ls(struct cli_session *s, void *ctx)
 {
 	struct kv_args *a = ctx;
-	const char *path = a->word_count ? a->words[0] : "/";
+	const char *path = a->word_count ? a->paths[0].key : "/";
 	struct fs_call q = {.verb = FS_LIST, .with_attr = a->longer || a->o.json};
 	struct fs_answer page = {.ino = 0};
 	int rc = CLI_OK, err;

@@ -2,12 +2,20 @@
 #ifndef PAXFS_TOOLS_COMMANDS_CMD_KV_H
 #define PAXFS_TOOLS_COMMANDS_CMD_KV_H
 
+#include "tools/cli/mounted.h"
 #include "tools/cli/options.h"
 
 #define KV_ARG_MAX (64u * 1024 * 1024) /* bytes of one value on the command line; larger: a mount  \
 					*/
 
 typedef int kv_fn(struct cli_session *s, void *ctx); /* @ctx: struct kv_args */
+
+struct kv_path {      /* the file that a word names */
+	char *typed;  /* owned */
+	char *key;    /* owned; set before the command runs */
+	bool is_name; /* a symlink at its end means the link itself */
+	struct mounted_path found;
+};
 
 struct kv_args {
 	struct cli_client_options o;
@@ -19,7 +27,14 @@ struct kv_args {
 	bool absent, longer;
 	char **words;
 	int word_count;
+	struct kv_path *paths; /* of the first words */
+	int path_count;
 };
+
+/* kv_paths.c. The first two return an exit code, and print their own failures. */
+int kv_paths_resolve(struct kv_args *a); /* asks the kernel, and may choose the store */
+int kv_paths_settle(struct cli_session *s, struct kv_args *a); /* sets each key, or refuses */
+void kv_paths_release(struct kv_args *a);
 
 /* Parses what all of them take, runs fn in a file system, returns the exit code. The first line of
  * @help is told to who leaves out a word. */

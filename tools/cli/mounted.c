@@ -254,7 +254,7 @@ static int make_key(const struct walk *w, struct mounted_path *p)
 	if ((size_t)n < place || strncmp(real, w->row.place, place) != 0 || n == sizeof(real))
 		return n == sizeof(real) ? ENAMETOOLONG : ESTALE;
 	error = add_subdir(&key, link, p);
-	if (!error && w->for_key && getxattr(link, STORE_XATTR, p->store, sizeof(p->store) - 1) < 0)
+	if (!error && w->for_key && !mount_tree_of(link, &p->tree))
 		error = errno == ENODATA || errno == EOPNOTSUPP ? 0 : errno;
 	if (error)
 		return error;

@@ -6,6 +6,7 @@
 #ifndef PAXFS_TOOLS_CLI_MOUNTED_H
 #define PAXFS_TOOLS_CLI_MOUNTED_H
 
+#include "mount/mount_tree.h"
 #include "tools/cli/cli.h"
 
 /* What becomes of a symlink inside the mount. One at the end of a path means the link itself. */
@@ -27,7 +28,7 @@ struct mounted_path {
 	unsigned mount_id;
 	char *literal; /* a key with the links as typed; NULL unless the path names the mount point */
 	bool strays; /* the way has an absolute link, rises above its start, or leaves a mount */
-	char store[33]; /* only from mounted_resolve_key: STORE_XATTR; "": the file has none */
+	struct mount_tree tree; /* only from mounted_resolve_key; no cluster: the mount tells none */
 
 	/* The key's first bytes lead to this inode, if the kernel knows the present names. */
 	size_t anchor_len;

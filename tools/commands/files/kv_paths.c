@@ -112,12 +112,14 @@ int kv_paths_resolve(struct kv_args *a)
 /* NULL if @p may be a live file of this store. */
 static const char *foreign_place(const struct cli_session *s, const struct mounted_path *p)
 {
-	char own[sizeof(p->store)];
+	char own[sizeof(p->tree.cluster)];
 
 	cluster_id_text(kv_client_layout(s->client)->cluster, own);
-	if (strcmp(p->store, STORE_XATTR_NOT_LIVE) == 0)
-		return "a snapshot or a transaction";
-	return p->store[0] && strcmp(p->store, own) != 0 ? "another store" : NULL;
+	if (!p->tree.cluster[0])
+		return NULL;
+	if (!p->tree.live)
+		return "a snapshot, a transaction or the control directory";
+	return strcmp(p->tree.cluster, own) != 0 ? "another store" : NULL;
 }
 
 static int refuse_bare(const char *typed, const char *shell, const char *prefix)
@@ -164,7 +166,7 @@ static int settle_bare(struct cli_session *s, const struct kv_path *k, const cha
 	if (!foreign && key &&
 	    (has_names(key, k->typed) ||
 	     (!p->strays && has_names(behind(p->literal, prefix), k->typed))))
-		return p->store[0] && !prefix[0] ? CLI_OK : verify(s, p, key);
+		return p->tree.live && !prefix[0] ? CLI_OK : verify(s, p, key);
 	if (foreign)
 		msg_set(&shell, 0, "a file of %s", foreign);
 	else
@@ -181,12 +183,10 @@ static int settle_path(struct cli_session *s, struct kv_path *k, const char *pre
 		return cli_error(CLI_USAGE,
 				 "%s lies in %s, not in the live tree of the store at %s", k->typed,
 				 foreign, s->endpoints);
-	if (!p->store[0])
-		return cli_error(
-			CLI_USAGE,
-			"%s lies in the mount's control directory, or the mount runs an older "
-			"paxfs: give its key from the store's root",
-			k->typed);
+	if (!p->tree.live)
+		return cli_error(CLI_USAGE,
+				 "the mount of %s runs an older paxfs: upgrade it, or give the key "
+				 "from the store's root", k->typed);
 	if (!key)
 		return cli_error(CLI_FAILED,
 				 "%s: permission denied: your credential covers only %s", k->typed,

@@ -123,7 +123,7 @@ uint8_t fs_file_lock_held(struct fs_file *f, const struct fs_lock *want)
 /* Did it fail for the end of the session? What it had by then, a place in the queue, has gone. */
 static bool again(struct fs *fs, uint64_t epoch, int err)
 {
-	if (!err || err == ERR_INTERRUPTED)
+	if (!err || err == ERR_INTERRUPTED || err == ERR_IO) /* ERR_IO: lock__refuse_waiter */
 		return false;
 	if (err == ERR_SESSION && fs->epoch == epoch)
 		(void)fs__session_confirm(fs);

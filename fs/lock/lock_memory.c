@@ -194,15 +194,17 @@ void lock__note_death(const struct fs *fs, struct lock_table *t, uint64_t sessio
 
 /* ---- telling the user ---- */
 
-void lock__tell_shut_out(const struct lock_call *c)
+void lock__tell_shut_out(struct lock_call *c)
 {
 	struct fs *fs = c->fs;
 	const struct lock_node *n = c->n;
 	struct lock_recent *told = &fs->locks->told[n->ino % FS_LOCK_TOLD];
 	uint64_t now = env_mono_ns(fs->b.env);
 
-	if (!fs->o.shut_out || !lock_table_shuts_out(&n->table, &c->want) ||
-	    lock__session_dead(fs, volume_of(n->ino), n->table.home) ||
+	if (!lock_table_shuts_out(&n->table, &c->want))
+		return;
+	c->was_shut_out = true;
+	if (!fs->o.shut_out || lock__session_dead(fs, volume_of(n->ino), n->table.home) ||
 	    (told->ino == n->ino && now < told->until_ns))
 		return;
 	*told = (struct lock_recent){n->ino, now + FS_LOCK_TOLD_NS};
@@ -215,6 +217,14 @@ bool lock__misses_memory(const struct lock_call *c, const struct lock_table *t)
 
 	return (t->flags & both) == both && t->home == 0 && c->queued && !c->recalls &&
 	       c->want.mode == FS_LOCK_SHARED && obeys_rule(c->fs);
+}
+
+bool lock__lost_sight(const struct lock_call *c, int err)
+{
+	if (!c->wait || c->recalls || c->want.mode != FS_LOCK_SHARED || err == ERR_INTERRUPTED)
+		return false;
+	return (c->was_shut_out || lock_table_shuts_out(&c->n->table, &c->want)) &&
+	       (err == ERR_SESSION || c->want.session != c->fs->locks->session);
 }
 
 int lock__refuse_waiter(const struct lock_call *c)

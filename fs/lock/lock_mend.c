@@ -75,6 +75,16 @@ static int edit_drop(struct lock_call *c, struct lock_table *t)
 	return lock_table_drop_session(t, c->fs->locks->session) > 0 ? LOCK_CHANGED : LOCK_SAME;
 }
 
+/* The programs still have the file open, so their last stores have not been written back. */
+static int edit_abandon(struct lock_call *c, struct lock_table *t)
+{
+	int verdict = edit_drop(c, t);
+
+	if (t->flags & LOCK_ONE_MOUNT && t->home == 0 && lock__exemption(c->fs) == 0)
+		t->flags |= LOCK_HOME_DIED;
+	return verdict;
+}
+
 static struct lock_node *something_left(struct fs *fs)
 {
 	struct lock_node *n;
@@ -89,12 +99,13 @@ static int drop(struct fs *fs, struct lock_node *n)
 {
 	struct lock_call c = {.fs = fs, .n = n};
 	int err = lock__turn_take(n, NULL);
+	bool in_use = !lock_table_empty(&n->mine);
 
 	if (err)
 		return err;
 	lock_table_release(&n->mine);
 	lock__give_back(fs, n);
-	err = lock__change(&c, edit_drop, false);
+	err = lock__change(&c, in_use ? edit_abandon : edit_drop, false);
 	lock_table_release(&n->mine);
 	n->unsure = false;
 	lock__turn_give(n);

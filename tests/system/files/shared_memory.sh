@@ -184,23 +184,45 @@ test_the_evidence_survives_an_upgrade() {
 	ends a
 	is_marked upgraded
 }
-test_a_waiter_does_not_attach_to_the_memory_of_a_dead_mount() {
+evict() { # evict MOUNT
 	local session
-	mkdir "$MNT/dead"
-	lmdb a "$MNT/dead"
-	answers a ok
-	does a put put
-	lmdb b "$MNT2/dead"
-	until_true 30 is_logged dead/lock.mdb
-	session=$("$PAXFS" clients -e "$(store_endpoints)" | awk -v m=":$MNT" '$NF ~ m "$" {print $1}')
+	session=$("$PAXFS" clients -e "$(store_endpoints)" | awk -v m=":$1" '$NF ~ m "$" {print $1}')
 	"$PAXFS" clients -e "$(store_endpoints)" --evict "$session"
+}
+has_shared_waiter() { "$PAXFS" locks -e "$(store_endpoints)" | grep "shared  *waits.*/$1" >/dev/null; }
+waiter_fails_after() { # waiter_fails_after DIR HOME OTHER LOG COMMAND...: the log is that of the mount OTHER
+	mkdir "$2/$1"
+	lmdb a "$2/$1"
+	answers a ok
+	does a put put put
+	lmdb b "$3/$1"
+	until_true 30 has_shared_waiter "$1/lock.mdb"
+	"${@:5}"
 	answers b 'Input/output error'
-	grep 'a wait for a lock of /dead/lock.mdb fails' "$LOG"
+	grep "a wait for a lock of /$1/lock.mdb fails" "$4"
 	kill -9 "${actor_pid[a]}"
-	lmdb c "$MNT2/dead"
+	lmdb c "$3/$1"
 	answers c ok
-	says c 2 count
+	says c 3 count
 	ends c
+}
+test_a_waiter_does_not_attach_to_the_memory_of_a_dead_mount() {
+	waiter_fails_after dead "$MNT" "$MNT2" "$LOG" evict "$MNT"
+}
+test_a_waiter_does_not_attach_after_the_end_of_a_busy_mount() {
+	waiter_fails_after ended "$MNT2" "$MNT" "$T/data/mount.log" kill "$(cat "$T/anchor2")"
+	mount2
+}
+end_both_sessions() { # the record is gone before the waiter's mount notices
+	signal_now STOP "$(cat "$T/anchor2")"
+	trap 'signal_now CONT "$(cat "$T/anchor2")"' EXIT
+	evict "$MNT2"
+	evict "$MNT"
+	PAXFS_ENDPOINTS=$(store_endpoints) "$PAXFS" fsck --repair || [ $? = 1 ] # a mount may be faster
+	signal_now CONT "$(cat "$T/anchor2")"
+}
+test_a_waiter_does_not_attach_after_the_end_of_both_sessions() {
+	waiter_fails_after both "$MNT" "$MNT2" "$LOG" end_both_sessions
 }
 test_programs_of_0_7_0_read_the_records() {
 	[ -x "$LEVEL8" ] || { skip "no program of 0.7.0" && return; }

@@ -80,8 +80,14 @@ void fs_lock_note_silent_store(struct fs *fs, fs_ino ino, uint64_t first, uint64
 		if (l->mode == FS_LOCK_EXCLUSIVE && l->start <= last && first <= l->end)
 			guarded += u64_min(l->end, last) - u64_max(l->start, first) + 1;
 	}
-	if (guarded == 1)
+	if (first == 0 && guarded == 1 && is_guarded(&n->mine.held, 0, 0))
 		n->memory.stores = LOCK_STORES_SILENT;
+}
+
+void lock__forget_old_stores(struct lock_node *n)
+{
+	if (n->memory.stores != LOCK_STORES_NONE && !has_exclusive_range(&n->mine.held))
+		n->memory.stores = LOCK_STORES_NONE;
 }
 
 /* The exclusive range that @want releases or downgrades; or NULL. */
@@ -119,7 +125,7 @@ static bool proves_shared_memory(const struct lock_node *n, const struct fs_lock
 	if (!range)
 		return false;
 	if (n->memory.stores == LOCK_STORES_SILENT)
-		return want->mode == FS_LOCK_SHARED && range->start == range->end;
+		return want->mode == FS_LOCK_SHARED && range->end == 0;
 	return want->mode == FS_LOCK_SHARED || stays_attached(&n->mine.held, range, want);
 }
 
@@ -153,8 +159,6 @@ void lock__judge_stores(struct fs *fs, fs_ino ino, const struct fs_lock *want)
 	struct lock_node *n = fs->locks ? lock__node_find(fs, ino) : NULL;
 	int err;
 
-	if (n && n->memory.stores != LOCK_STORES_NONE && !has_exclusive_range(&n->mine.held))
-		n->memory.stores = LOCK_STORES_NONE;
 	if (!n || n->memory.stores == LOCK_STORES_NONE || !proves_shared_memory(n, want))
 		return;
 	n->users++;

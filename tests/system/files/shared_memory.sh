@@ -107,6 +107,12 @@ test_neighbouring_records_of_two_processes() {
 	ends a b
 	is_unmarked neighbours
 }
+test_a_record_of_one_byte_gets_its_old_value() {
+	mapper a "$MNT/flags"
+	does a 'w 10 1' 'store 10 y' 'r 10 1' 'w 10 1' 'store 10 y' 'r 10 1'
+	ends a
+	is_unmarked flags
+}
 test_a_mutex_beside_the_shared_lock_of_another_process() {
 	mapper a "$MNT/beside"
 	mapper b "$MNT/beside"

@@ -171,6 +171,24 @@ LOCK_CASE(the_evidence_ends_with_the_exclusive_ranges)
 	close_all(n, f);
 }
 
+LOCK_CASE(a_waiter_inherits_no_evidence)
+{
+	struct fsx_mount *n = other(m);
+	fs_ino f = fsc_file(m, ROOT, "f", "");
+	struct waiting w;
+
+	CHECK_OK(set(m, f, posix(1, EX, 0, 0)));
+	start(&w, m, f, posix(2, EX, 0, 0));
+	pass(500 * NS_PER_MS);
+	fs_lock_note_stores(m->fs, f, 100, 107);
+	CHECK_OK(set(m, f, posix(1, NONE, 0, 0)));
+	expect_done(&w, 0);
+	CHECK_OK(set(m, f, posix(2, SH, 0, 0)));
+	CHECK_OK(set(n, f, posix(1, SH, 0, 0)));
+	close_all(m, f);
+	close_all(n, f);
+}
+
 LOCK_CASE(no_name_hash_looks_like_the_mark)
 {
 	struct fsx_mount *n = other(m);
@@ -195,6 +213,7 @@ static const struct check_test tests[] = {
 	BOTH(an_exempt_mount_takes_no_part),
 	BOTH(after_the_death_of_the_home_a_waiter_fails),
 	BOTH(the_evidence_ends_with_the_exclusive_ranges),
+	BOTH(a_waiter_inherits_no_evidence),
 	BOTH(no_name_hash_looks_like_the_mark),
 };
 

@@ -305,10 +305,18 @@ static void carry_all(struct carrier *c, uint64_t version, struct slice *fs)
 	carry_requests(c, mt);
 }
 
-/* Only large folios need the hashes. On other kernels, 0.6.0 can take the mount back. */
+void mount__saved_needs_hashes(struct mount *mt)
+{
+	mt->state->head->saved_version = MOUNT_SAVED_VERSION;
+}
+
+/* Only large folios and pages without copies need the hashes. Otherwise, 0.6.0 can take the mount
+ * back. */
 uint64_t mount__saved_version(const struct mount *mt)
 {
-	return mt->features.large_folios ? MOUNT_SAVED_VERSION : 1;
+	bool has_hashes = mt->features.large_folios || mt->state->head->saved_version > 1;
+
+	return has_hashes ? MOUNT_SAVED_VERSION : 1;
 }
 
 void mount__save(struct mount *mt, struct slice fs, struct buf *out)

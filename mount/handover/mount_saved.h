@@ -10,6 +10,7 @@
 #define MOUNT_SAVED_VERSION 2u /* this program reads it and all earlier ones */
 
 uint64_t mount__saved_version(const struct mount *mt); /* that it writes */
+void mount__saved_needs_hashes(struct mount *mt);      /* from now on, also in its successors */
 /* Of a server at rest, into an empty @out. @fs: from fs_save. Neither function waits. */
 void mount__save(struct mount *mt, struct slice fs, struct buf *out);
 /* Tells neither kernel nor store anything. @fs points into @saved. ERR_UNSUPPORTED and ERR_CORRUPT set

@@ -53,6 +53,19 @@ test_changes_of_other_pages_do_no_harm() {
 	holds apart 2046 ..ours..
 	holds apart 8192 theirs
 }
+test_changes_of_other_pages_do_no_harm_after_upgrades() {
+	dots upgraded
+	mapper upgraded
+	does ours sweep 'store 2048 ours'
+	"$PAXFS" mount --upgrade "$MNT2"
+	"$PAXFS" mount --upgrade "$MNT2"
+	they_write upgraded 8192 theirs
+	does ours msync
+	ends ours
+	holds upgraded 2046 ..ours..
+	holds upgraded 8192 theirs
+	mount2 data_cache=4
+}
 is_in_msync() { grep -q '^State:.D' "/proc/${actor_pid[ours]}/status"; }
 # The write-back reaches the frozen mount before the news of the other write, and continues a series.
 test_a_write_that_the_mount_has_not_heard_of() {

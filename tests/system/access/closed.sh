@@ -78,7 +78,9 @@ test_many_public_keys_read_only() {
 	cmp "$T"/keys.[ab]/*.pin
 }
 test_a_machine_of_users() {
-	px access grant user lab | exits 0 'role user' on lab px access use
+	exits 2 'give --uid USER, or --any-user' px access grant user lab
+	exits 2 'takes no --uid' px access grant user lab --any-user --uid 7 --gid 7
+	px access grant user lab --any-user | exits 0 'role user' on lab px access use
 	[ "$(on lab px get greeting)" = hello ]
 	exits 1 denied on lab px put greeting 'of root'
 	exits 1 'role user' on lab px mount "$EP" "$MNT2"

@@ -84,7 +84,7 @@ test_the_old_key_grants_nothing_and_clients_follow() {
 	until_true 20 is_pinned web
 	exits 0 "$(cluster_key)" on web px access use <"$T/token.web" # a script may repeat this
 	is_pinned web
-	px access grant user new | on new px access use
+	px access grant user new --any-user | on new px access use
 	exits 1 'rotated already.*--finish' rotate
 	[[ $(px health --all) = *'rotation is unfinished'*--finish* ]]
 

@@ -321,7 +321,8 @@ test_old_disks_and_a_wrong_clock() {
 test_the_role_mirror_is_enough() {
 	begin
 	"$PAXFS" access close --yes
-	for role in mirror mount user; do "$PAXFS" access grant $role $role --make-key "$PWD/$role"; done
+	for role in mirror mount; do "$PAXFS" access grant $role $role --make-key "$PWD/$role"; done
+	"$PAXFS" access grant user user --any-user --make-key "$PWD/user"
 	for role in mount user; do PAXFS_KEY_FILE=$PWD/$role refuses 1 'needs the role mirror or admin' back_up; done
 	PAXFS_KEY_FILE=$PWD/mirror nights 4 --keep 2 --full-every 2
 	has 2/0 2/1

@@ -130,8 +130,8 @@ test_keys_with_prefix_and_root_squash() {
 	chmod 640 "$MNT/part/f"
 	ln -s / "$MNT/part/top"
 	"$PAXFS" access close --yes
-	grant squashed
-	grant trusted --no-root-squash
+	grant squashed --any-user
+	grant trusted --any-user --no-root-squash
 	grant reader --uid 5 --gid 5 --groups 0 --read-only
 	[ "$(with_key trusted "$PAXFS" get ../top/../f)" = inside ]
 	[ "$(with_key reader "$PAXFS" get f)" = inside ]

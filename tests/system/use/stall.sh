@@ -44,7 +44,7 @@ forms() {
 		where key
 		bench -c 1 -d 0.1 -k 1
 		access ls
-		access grant user somebody
+		access grant user somebody --any-user
 		access use
 		access revoke nobody --yes
 		access close --yes
@@ -100,7 +100,7 @@ test_start() {
 	mkdir "$MNT"
 	px put key value
 	px backup first.tar
-	px access grant user second >token
+	px access grant user second --any-user >token
 }
 test_each_command_has_a_line() {
 	local command form count=0

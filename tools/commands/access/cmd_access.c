@@ -187,16 +187,17 @@ int cmd_access(int argc, char **argv)
 		 "a confined mount may use cache=fsync, with which it\n"
 		 "can hold up the files of other volumes",
 		 .set = &a.pass.tenancy.claims, .verbs = "grant"},
-		{"--uid USER",
-		 "the user as whom the key acts, by number or name\n"
-		 "(default: the key is a machine's, and acts as whoever\n"
-		 "runs the command)",
+		{"--uid USER", "the user as whom the key acts, by number or name",
 		 .set = &a.has_ids, .take = take_uid, .to = x, .once = true, .verbs = "grant"},
 		{"--gid GROUP", "that user's group (default for a name: the primary one)",
 		 .set = &a.has_ids, .take = take_gid, .to = &x->gid, .once = true,
 		 .verbs = "grant"},
 		{"--groups A,B,C", "that user's further groups", .set = &a.has_ids,
 		 .take = take_groups, .to = x, .once = true, .verbs = "grant"},
+		{"--any-user",
+		 "instead of --uid: the key is a machine's, and its\n"
+		 "holder can act as any user but root",
+		 .set = &a.any_user, .verbs = "grant"},
 		{"--no-root-squash", "let root of that machine act as root, not as nobody",
 		 .clear = &x->root_squash, .verbs = "grant"},
 		{"--prefix DIR", "the user sees only this directory of the store",

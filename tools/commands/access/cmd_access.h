@@ -20,7 +20,7 @@ struct access_args {
 	char members[KV_ENDPOINTS_SIZE]; /* with it, `use` may leave the nodes' addresses here */
 	char token_endpoints[KV_ENDPOINTS_SIZE];
 	bool agreed, has_key, has_ids; /* --yes; --key or --keys; --uid, --gid or --groups */
-	bool force, finish, lost;
+	bool force, finish, lost, any_user;
 	uint64_t lifetime_s; /* --expires; or 0 */
 
 	/* while it runs */

@@ -34,7 +34,7 @@ struct kv_volumes {			 /* large: not for a fiber's stack */
 
 enum kv_janitor_duty {
 	KV_JANITOR_STAYS,
-	KV_JANITOR_FINISHES, /* no tenant may write any more: it cleans up after the last one */
+	KV_JANITOR_FINISHES, /* all writers and readers are revoked: it cleans up after them */
 	KV_JANITOR_LEAVES,   /* the node is no longer the controller, or no writer is listed */
 };
 
@@ -44,6 +44,9 @@ struct kv_janitor { /* between the controller and its fiber that stands in for a
 	struct fiber_sched *fibers;
 	enum kv_janitor_duty (*duty)(void *node);
 	void *node;
+	/* Has @session a read-only credential with holds? With 0: is any such credential listed? */
+	bool (*is_reader)(void *node, uint64_t session);
+	void (*loses_holds)(uint64_t session, const char *why); /* for the log */
 };
 
 struct kv_deleted { /* between the controller and its fiber that weighs deleted files */

@@ -5,6 +5,7 @@
 #define WIRE_ROLE_MIRROR (KV_ROLE_NODE + 1u)
 #define TENANT_MARK	 '\1' /* no grant gives a user a prefix with it */
 #define NOBODY		 65534u
+#define ROW_WITHHOLDS	 UINT64_MAX /* no session has this id, and no token these dates */
 
 static_assert(KV_TENANCY_SIZE < KV_PREFIX_SIZE && 2 * KV_TENANCY_VOLUMES <= KV_MEMBERS_OF_MAX,
 	      "a tenancy fits into an export");
@@ -107,6 +108,11 @@ bool kv_access_is_revoked(const struct kv_access *a, uint32_t number)
 	const struct kv_pass *p = kv_access_pass(a, number);
 
 	return p ? p->state == KV_PASS_REVOKED : number > 0 && number <= a->last_number;
+}
+
+bool kv_pass_may_hold(const struct kv_pass *p)
+{
+	return p->role == KV_ROLE_READER && !p->mirror && !p->withholds;
 }
 
 bool kv_pass_has_expired(const struct kv_pass *p, uint64_t now_s)
@@ -233,6 +239,11 @@ static bool has_mirror_row(const struct kv_access *a, const struct kv_pass *p)
 	return a->door == KV_DOOR_CLOSED && p->mirror;
 }
 
+static bool has_withholding_row(const struct kv_access *a, const struct kv_pass *p)
+{
+	return a->door == KV_DOOR_CLOSED && p->withholds;
+}
+
 static void encode_rows(struct buf *out, const struct kv_access *a)
 {
 	uint32_t count = a->adopted_count;
@@ -240,6 +251,7 @@ static void encode_rows(struct buf *out, const struct kv_access *a)
 	for (uint32_t i = 0; i < a->pass_count; i++) {
 		count += is_open_offer(a, &a->passes[i]) && a->passes[i].offered_s;
 		count += has_mirror_row(a, &a->passes[i]);
+		count += has_withholding_row(a, &a->passes[i]);
 	}
 	enc_u64(out, count);
 	for (uint32_t i = 0; i < a->adopted_count; i++) {
@@ -251,6 +263,10 @@ static void encode_rows(struct buf *out, const struct kv_access *a)
 
 		if (has_mirror_row(a, p)) {
 			enc_u64(out, 0);
+			enc_u64(out, p->number);
+		}
+		if (has_withholding_row(a, p)) {
+			enc_u64(out, ROW_WITHHOLDS);
 			enc_u64(out, p->number);
 		}
 		if (!is_open_offer(a, p) || !p->offered_s)
@@ -273,6 +289,8 @@ static void decode_rows(struct dec *d, struct kv_access *a)
 		if (value == 0 && a->door == KV_DOOR_CLOSED && p && p->role == KV_ROLE_READER &&
 		    !p->tenancy.count) {
 			p->mirror = true;
+		} else if (value == ROW_WITHHOLDS && a->door == KV_DOOR_CLOSED && p) {
+			p->withholds = true;
 		} else if (is_open_offer(a, p)) {
 			p->offered_s = (uint32_t)(value >> 32);
 			p->expires_s = (uint32_t)value;

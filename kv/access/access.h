@@ -43,6 +43,7 @@ struct kv_pass { /* one line of `paxfs access ls` */
 	enum kv_pass_state state;
 	enum kv_role role;
 	bool mirror; /* with KV_ROLE_READER: the role mirror (docs/internals/sites.md) */
+	bool withholds; /* with KV_ROLE_READER: its mounts may take no locks, and keep no files */
 	struct net_public key;	 /* none while it is offered */
 	struct net_public token; /* net_secret_public() of its token; or none */
 	char name[KV_ACCESS_NAME_SIZE];
@@ -97,6 +98,7 @@ struct kv_pass *kv_access_by_token(const struct kv_access *a, const struct net_p
 struct kv_pass *kv_access_by_name(const struct kv_access *a, const char *name);
 bool kv_access_is_revoked(const struct kv_access *a, uint32_t number); /* even if no longer listed */
 bool kv_access_key_is_revoked(const struct kv_access *a, const struct net_public *key);
+bool kv_pass_may_hold(const struct kv_pass *p); /* is it read-only, with locks and holds? */
 bool kv_pass_has_expired(const struct kv_pass *p, uint64_t now_s);
 
 void kv_public_encode(struct buf *out, const struct net_public *k);

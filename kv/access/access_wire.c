@@ -28,6 +28,8 @@ void kv_who_encode(struct buf *out, const struct kv_who *w)
 	kv_public_encode(out, &w->key);
 	kv_public_encode(out, &w->cluster);
 	kv_pass_encode(out, &w->pass);
+	if (w->may_hold)
+		enc_bool(out, true);
 }
 
 int kv_who_decode(struct slice in, struct kv_who *out)
@@ -46,6 +48,7 @@ int kv_who_decode(struct slice in, struct kv_who *out)
 	kv_public_decode(&d, &w.cluster);
 	kv_pass_decode(&d, &w.pass);
 	check_name(&d, w.pass.name);
+	w.may_hold = !d.err && dec_rest(&d).len > 0 && dec_bool(&d);
 	if (dec_end(&d) != 0)
 		return ERR_PROTO;
 	*out = w;
@@ -127,21 +130,29 @@ int kv_visitors_decode(struct slice in, struct kv_visitor **out, uint32_t *count
 
 void kv_access_request_encode(struct buf *out, const struct kv_access_request *q)
 {
+	bool withholds = q->op == KV_ACCESS_GRANT && q->with.pass_count > 0 && q->with.passes->withholds;
+
 	enc_u64(out, q->op);
 	kv_access_encode(out, &q->with);
-	if (q->lifetime_s)
+	if (q->lifetime_s || withholds)
 		enc_u64(out, q->lifetime_s);
+	if (withholds)
+		enc_bool(out, true);
 }
 
 int kv_access_request_decode(struct slice in, struct kv_access_request *out)
 {
 	struct kv_access_request q;
+	bool withholds;
 	struct dec d;
 
 	dec_init(&d, in);
 	q.op = (enum kv_access_op)dec_u64_max(&d, KV_ACCESS_CLOSE);
 	kv_access_decode(&d, &q.with);
 	q.lifetime_s = !d.err && dec_rest(&d).len > 0 ? dec_u32(&d) : 0;
+	withholds = !d.err && dec_rest(&d).len > 0 && dec_bool(&d);
+	for (uint32_t i = 0; i < q.with.pass_count; i++)
+		q.with.passes[i].withholds = withholds && q.with.passes[i].role == KV_ROLE_READER;
 	for (uint32_t i = 0; i < q.with.adopted_count; i++)
 		if (q.with.adopted[i].pass >= q.with.pass_count)
 			dec_fail(&d);

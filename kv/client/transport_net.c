@@ -280,7 +280,7 @@ static int read_who(struct slice reply, struct kv_who *out)
 static int ask_who(struct transport_peer *p, uint64_t deadline_ns, struct kv_who *out)
 {
 	struct buf reply = BUF_INIT;
-	struct slice body = slice_str(p->transport->trust->is_operator ? KV_WHO_OPERATOR : "");
+	struct slice body = slice_str(p->transport->trust->is_operator ? KV_WHO_OPERATOR : KV_WHO_HOLDS);
 	int err = net_call(p->peer, KV_WHO, &body, 1, deadline_ns, &reply);
 
 	*out = (struct kv_who){.role = KV_ROLE_NODE, .owner = KV_NO_UID}; /* of an older program */

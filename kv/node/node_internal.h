@@ -49,6 +49,7 @@ struct node_conn { /* an incoming connection */
 	bool remembered; /* replicas may have watches or leases of it */
 	uint64_t client; /* the session that last sent meta a request on it */
 	struct node_inquiry inquiry;
+	struct node_inquest inquest;
 	struct kv_confine_terms terms; /* of a tenant's last frame */
 	UT_hash_handle hh;
 };

@@ -173,6 +173,7 @@ void kv_node_free(struct kv_node *n)
 		close_all(n);
 	kv__calls_free(n);
 	kv__keys_free(n);
+	kv__holders_free(n);
 	mem_free(n->quotas.last);
 	mem_free((char *)n->cfg.listen);
 	mem_free((char *)n->cfg.advertise);

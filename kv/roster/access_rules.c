@@ -69,7 +69,7 @@ static bool fulfils(const struct kv_pass *p, const struct kv_pass *wish)
 {
 	const struct kv_export *a = &p->export, *b = &wish->export;
 
-	if (p->role != wish->role || p->mirror != wish->mirror ||
+	if (p->role != wish->role || p->mirror != wish->mirror || p->withholds != wish->withholds ||
 	    p->tenancy.claims != wish->tenancy.claims ||
 	    memcmp(p->tenancy.roots, wish->tenancy.roots, sizeof(p->tenancy.roots)) != 0 ||
 	    !(net_public_same(&p->key, &wish->key) || net_public_same(&p->token, &wish->token)))

@@ -92,24 +92,26 @@ static bool is_own_record(const struct kv_tenancy *t, struct slice key, struct s
 }
 
 /* A read may lock the H of all volumes, so it counts as further from the files than a write. */
-static unsigned areas_of_read(const struct kv_tenancy *t, struct slice key, struct slice to)
+static unsigned areas_of_read(const struct confine_trial *j, struct slice key, struct slice to)
 {
+	const struct kv_tenancy *t = j->tenancy;
+
 	if (is_own_record(t, key, to))
 		return AREA_RECORDS;
 	if (confine__is_own(t, key, to))
 		return AREA_FILES;
 	if (is_for_readers(key, to))
 		return AREA_RECORDS;
+	if ((t->writes || j->holds) && confine__is_shared(FS_KIND_MOUNT, key, to))
+		return AREA_MOUNTS;
+	if ((t->writes || j->holds) && confine__is_shared(FS_KIND_QUEUE, key, to))
+		return AREA_QUEUE;
 	if (!t->writes)
 		return AREA_NONE;
 	if (confine__is_meta(KV_KEY_RENAME, key, to) || confine__is_meta(KV_KEY_LOCK_WAIT, key, to))
 		return AREA_FILES;
 	if (confine__is_shared(FS_KIND_HOLD, key, to))
 		return AREA_HOLDS | AREA_MOUNTS;
-	if (confine__is_shared(FS_KIND_MOUNT, key, to))
-		return AREA_MOUNTS;
-	if (confine__is_shared(FS_KIND_QUEUE, key, to))
-		return AREA_QUEUE;
 	return to.len == 0 && confine__is_own_exclusive(t, key) ? AREA_RECORDS : AREA_NONE;
 }
 
@@ -121,7 +123,7 @@ static bool names(struct confine_trial *j, unsigned areas)
 
 static bool may_read(struct confine_trial *j, struct slice key, struct slice to)
 {
-	return names(j, areas_of_read(j->tenancy, key, to));
+	return names(j, areas_of_read(j, key, to));
 }
 
 /* ---- parts ---- */
@@ -172,11 +174,23 @@ static bool allows_condition(struct confine_trial *j, const struct txn_cond *c)
 	return may_read(j, c->key, c->to);
 }
 
+/* The warrant judges all else of a reader's locks and holds. */
+static bool allows_holder(struct confine_trial *j, const struct txn_mut *u)
+{
+	if (!confine__is_shared(FS_KIND_HOLD, u->key, u->to))
+		return may_read(j, u->key, u->to);
+	return u->key.len == TXN_KEY_HEAD + 16 &&
+	       kv_tenancy_has(j->tenancy, volume_of(be64_get(u->key.p + TXN_KEY_HEAD))) &&
+	       names(j, AREA_HOLDS);
+}
+
 /* The warrant judges a session's record. */
 static bool allows_mutation(struct confine_trial *j, const struct txn_mini *m, const struct txn_mut *u)
 {
 	if (confine__is_meta(KV_KEY_SESSION, u->key, u->to))
 		return names(j, AREA_RECORDS);
+	if (j->holds)
+		return allows_holder(j, u);
 	return j->tenancy->writes && j->client && names(j, confine__write(j, m, u));
 }
 
@@ -202,7 +216,10 @@ static bool stays_within(const struct confine_trial *j, unsigned areas)
  * with several parts may also wait with its locks held. */
 static bool holds_up_nobody(const struct confine_trial *j, bool has_one_part)
 {
-	if (!j->tenancy->writes || stays_within(j, AREA_FILES | AREA_HOLDS))
+	if (!j->tenancy->writes)
+		return stays_within(j, AREA_FILES | AREA_RECORDS) ||
+		       (has_one_part && stays_within(j, AREA_HOLDS | AREA_MOUNTS | AREA_QUEUE));
+	if (stays_within(j, AREA_FILES | AREA_HOLDS))
 		return true;
 	return has_one_part && (stays_within(j, AREA_HOLDS | AREA_MOUNTS) ||
 				stays_within(j, AREA_MOUNTS | AREA_QUEUE) || j->areas == AREA_RECORDS);
@@ -370,13 +387,13 @@ static bool allows_frame(struct confine_trial *j, uint8_t type, struct slice bod
 	return false;
 }
 
-bool kv_confine_allows(const struct kv_tenancy *t, uint8_t type, struct slice body,
+bool kv_confine_allows(const struct kv_tenancy *t, bool holds, uint8_t type, struct slice body,
 		       struct kv_confine_terms *terms)
 {
-	struct confine_trial j = {.tenancy = t};
+	struct confine_trial j = {.tenancy = t, .holds = holds};
 
 	CHECK(t->count > 0);
-	CHECK(t->writes || !t->claims);
+	CHECK(t->writes ? !holds : !t->claims);
 	if (!allows_frame(&j, type, body))
 		return false;
 	*terms = j.terms;

@@ -13,7 +13,8 @@ struct kv_confine_terms { /* of an allowed frame: what only the node can check *
 	bool is_bookkeeping; /* like a renewal, it names only records that no tenant keeps locked */
 };
 
-bool kv_confine_allows(const struct kv_tenancy *t, uint8_t type, struct slice body,
+/* @holds: the tenant only reads, but may have locks and holds. */
+bool kv_confine_allows(const struct kv_tenancy *t, bool holds, uint8_t type, struct slice body,
 		       struct kv_confine_terms *terms);
 
 /* Would @command, of anybody, give a tenant's volume id to another volume? */

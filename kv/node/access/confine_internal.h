@@ -21,6 +21,7 @@ enum confine_area {
 
 struct confine_trial { /* of one frame */
 	const struct kv_tenancy *tenancy;
+	bool holds;	 /* as for kv_confine_allows */
 	uint64_t client; /* of its command; 0: it has none */
 	unsigned areas;	 /* that it names */
 	struct kv_confine_terms terms;

@@ -38,6 +38,7 @@ static int on_who(struct request *x)
 
 	if (pass)
 		w.pass = *pass;
+	w.may_hold = kv__may_hold(n, pass) && slice_eq(x->body, slice_str(KV_WHO_HOLDS));
 	kv_who_encode(&x->out, &w);
 	return 0;
 }

@@ -17,7 +17,8 @@ static_assert(SEARCH_NS < DELAY_NS, "a lock outwaits the search that expires its
  * it only if they have used half of the free space during the silence. */
 #define SHORT_PART  4u
 #define SHORT_BYTES (8ull << 30)
-#define FULL_BYTES  (64ull << 20) /* mounts write through from here on, and have no queue to lose */
+#define FULL_BYTES  (64ull << 20) /* mounts write through from here on, and have no queue to lose  \
+				   */
 
 /* Only the next look expires the session, because it may have renewed meanwhile. */
 static struct kv_deferral *obstructs(struct kv_node *n, uint64_t id, const char *what)
@@ -65,7 +66,8 @@ static int note_asked(void *node, const struct txn_mini *m)
 		if (r->kind != TXN_GET || r->key.len != prefix.len + 8 ||
 		    !slice_has_prefix(r->key, buf_slice(&prefix)))
 			break;
-		d = obstructs(n, be64_get(r->key.p + prefix.len), "a lock, a fallocate or a command");
+		d = obstructs(n, be64_get(r->key.p + prefix.len),
+			      "a lock, a fallocate or a command");
 		if (!d || !d->overdue)
 			continue;
 		d->awaited_ns = d->awaited_ns ? d->awaited_ns : now;
@@ -84,8 +86,10 @@ static bool may_evict(const struct node_conn *conn)
 bool kv__defer_delays(struct kv_node *n, const struct kv_caller *c, struct slice part)
 {
 	const struct node_conn *conn = kv__conn_of(n, c);
-	bool is_bystander = conn && conn->identity.role < KV_ROLE_MOUNT &&
-			    (conn->identity.mirror || conn->identity.tenant);
+	bool is_bystander =
+		conn && conn->identity.role < KV_ROLE_MOUNT &&
+		(conn->identity.mirror || conn->identity.tenant) &&
+		!kv__may_hold(n, kv_access_pass(&n->roster.access, conn->identity.pass));
 
 	return n->sessions.watcher && !is_bystander && !tsm_read_is_claims(part) &&
 	       tsm_part_show(part, note_asked, n) == ERR_BUSY && conn && !may_evict(conn);

@@ -41,6 +41,9 @@ int kv__passes_date(struct kv_node *n, struct kv_access *next, uint32_t lifetime
 	for (uint32_t i = 0; i < next->pass_count; i++) {
 		struct kv_pass *p = &next->passes[i];
 
+		if (p->withholds && p->number > n->roster.access.last_number &&
+		    !kv__has(n, KV_FEATURE_READER_HOLDS))
+			return kv_feature_refuse(KV_FEATURE_READER_HOLDS, ERR_CONDITION, m);
 		if (p->mirror && !kv__has(n, KV_FEATURE_MIRROR_ROLE))
 			return kv_feature_refuse(KV_FEATURE_MIRROR_ROLE, ERR_CONDITION, m);
 		if (p->tenancy.count && !kv__has(n, KV_FEATURE_TENANTS))

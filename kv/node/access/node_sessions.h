@@ -20,6 +20,7 @@
 
 struct kv_node;
 struct node_conn;
+struct node_holder;
 
 struct node_chore { /* a fiber with a client of the node's own cluster */
 	struct kv_node *node;
@@ -36,13 +37,18 @@ struct node_inquiry { /* a connection's last question to meta */
 	int verdict;
 };
 
+struct node_inquest { /* a reader's last claim that a session with locks of an inode has ended */
+	uint64_t id, ino;
+	enum { INQUEST_NONE, INQUEST_OPEN, INQUEST_UNPROVEN, INQUEST_ENDED } state;
+};
+
 struct node_closing { /* meta has applied the CLOSE of this session */
 	uint64_t id;
 	uint32_t untold; /* the born groups below this id have yet to log it; 0: they have */
 };
 
 struct node_sessions {
-	struct node_chore inquirer, burier, keeper, closer, janitor;
+	struct node_chore inquirer, burier, keeper, closer, janitor, auditor;
 	struct kv_snap_keeper snapshots; /* the keeper's, while it runs */
 	uint64_t issued; /* meta's count is at least this */
 	uint64_t counter; /* and so is its counter of inode numbers */
@@ -50,6 +56,7 @@ struct node_sessions {
 	uint64_t kept_bytes, summed_ns; /* of all replicas, and when it was summed */
 	uint64_t pace_ns[KV_PACES];
 	bool has_tidied; /* the janitor has finished since this node began to lead */
+	struct node_holder *holders; /* node_holders.c */
 
 	/* node_bury.c */
 	struct env_timer look_timer;
@@ -87,6 +94,14 @@ int kv__ask_meta(struct kv_node *n, struct kv_client *c, uint64_t id, bool *aliv
 bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_request *q);
 bool kv__vet_pace(struct kv_node *n, struct kv_identity who); /* may it take a step to a new session? */
 struct node_conn *kv__vetted_conn(struct kv_node *n, const struct kv_caller *c); /* NULL: it may all */
+
+/* ---- node_holders.c ---- */
+bool kv__may_hold(const struct kv_node *n, const struct kv_pass *p); /* at this level; takes NULL */
+bool kv__holder_charge(struct kv_node *n, uint32_t pass, const struct kv_warrant *w); /* false: full */
+/* 0: @id has ended. ERR_PERM: it lives, or has no locks of @ino. ERR_BUSY: @q is open. */
+int kv__holder_has_ended(struct node_inquest *q, uint64_t id, uint64_t ino);
+int kv__holder_ask_end(struct kv_node *n, struct kv_client *c, struct node_inquest *q); /* answers it */
+void kv__holders_free(struct kv_node *n);
 
 /* ---- node_close.c ---- */
 void kv__close_note(struct kv_node *n, struct kv_caller *c, struct slice command); /* a call to meta */

@@ -55,9 +55,21 @@ static struct node_conn *next_asker(struct kv_node *n, uint64_t after)
 	struct node_conn *conn = conn_of(n, after);
 
 	conn = conn ? conn->hh.next : n->conns;
-	while (conn && !conn->inquiry.open)
+	while (conn && !conn->inquiry.open && conn->inquest.state != INQUEST_OPEN)
 		conn = conn->hh.next;
 	return conn;
+}
+
+/* A failure counts as no proof: the file's group may be down, and others wait behind this one. */
+static void answer_inquest(struct kv_node *n, struct kv_client *c, struct node_conn *conn)
+{
+	struct node_inquest q = conn->inquest;
+	uint64_t id = conn->id;
+
+	(void)kv__holder_ask_end(n, c, &q);
+	conn = conn_of(n, id);
+	if (conn)
+		conn->inquest = q;
 }
 
 static void answer_round(struct kv_node *n, struct kv_client *c)
@@ -70,6 +82,10 @@ static void answer_round(struct kv_node *n, struct kv_client *c)
 		bool alive = true;
 
 		at = conn->id;
+		if (!q.open) {
+			answer_inquest(n, c, conn);
+			continue;
+		}
 		if (kv__ask_meta(n, c, q.id, q.needs_record ? &alive : NULL) != 0)
 			return;
 		q.open = false;
@@ -155,7 +171,30 @@ static int check_terms(struct kv_node *n, struct node_conn *conn, uint32_t group
 		return ERR_PROTO;
 	if (w->kind == KV_WARRANT_BEGINS && !kv__vet_pace(n, conn->identity))
 		return ERR_BUSY;
-	return inquire(n, &conn->inquiry, w->id, w->kind == KV_WARRANT_IF_ALIVE);
+	return inquire(n, &conn->inquiry, w->id,
+		       w->kind == KV_WARRANT_IF_ALIVE || w->kind == KV_WARRANT_HOLDS);
+}
+
+/* An upgrade raises the nodes' levels one by one, so a reader may be early. */
+static int check_holder(struct kv_node *n, struct node_conn *conn, struct kv_warrant *w)
+{
+	const struct kv_reader_terms *t = &w->reader;
+	int err = 0;
+
+	if (!kv__has(n, KV_FEATURE_READER_HOLDS) ||
+	    (t->wakes_mounts && !keeps_pace(n, conn->identity, EDIT_NS)))
+		return ERR_BUSY;
+	if (t->ended)
+		err = kv__holder_has_ended(&conn->inquest, t->ended, t->ended_in);
+	if (err == ERR_BUSY) {
+		kv__chore_start(n, &n->sessions.inquirer, answer_all);
+		return err;
+	}
+	if (!err && !kv__holder_charge(n, conn->identity.pass, w))
+		err = ERR_TOO_BIG;
+	if (err)
+		*w = (struct kv_warrant){KV_WARRANT_IGNORE, .status = err};
+	return 0;
 }
 
 static void answer_instead(struct kv_node *n, const struct kv_caller *c, const struct kv_warrant *w)
@@ -246,6 +285,8 @@ bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_reque
 		err = check_terms(n, conn, q->group, &w);
 	if (!err && conn->identity.tenant)
 		err = check_tenant(n, conn, n->groups[q->group]->replica, &w);
+	if (!err && w.kind == KV_WARRANT_HOLDS)
+		err = check_holder(n, conn, &w);
 	if (err == ERR_ACCESS)
 		kv__refuse(n, c, w.foreign ? KV_REFUSED_SESSION : KV_REFUSED_ROLE);
 	else if (err)

@@ -10,6 +10,7 @@
 struct hearing {
 	const struct kv_access *access;
 	struct kv_identity who;
+	struct slice command;
 	struct tsm_outline q;
 	struct kv_warrant warrant; /* as for a reader or a tenant */
 };
@@ -159,6 +160,32 @@ static int check_meta(void *ctx, const struct txn_mini *m)
 	return claims(h, m, KV_KEY_SNAPSHOTS) ? check_catalog(h, m) : check_plain(h);
 }
 
+static int judge_reader(void *ctx, const struct txn_mini *m)
+{
+	struct hearing *h = ctx;
+
+	return kv_reader_judge(m, h->q.client, &h->warrant.reader);
+}
+
+/* With several parts it could keep keys locked, and a claimant's part can raise the group's clock. */
+static int check_reader_write(struct hearing *h)
+{
+	const struct kv_pass *p = kv_access_pass(h->access, h->who.pass);
+	const struct tsm_outline *q = &h->q;
+	int err;
+
+	if (!p || !kv_pass_may_hold(p) || q->form != TSM_OF_PARTS || q->part_count != 1 ||
+	    q->lock_only || q->lock || tsm_command_uses_claims(h->command))
+		return ERR_ACCESS;
+	h->warrant.kind = KV_WARRANT_HOLDS;
+	err = tsm_request_show(h->command, judge_reader, h);
+	if (err != ERR_TOO_BIG)
+		return err;
+	h->warrant.kind = KV_WARRANT_IGNORE;
+	h->warrant.status = err;
+	return 0;
+}
+
 static int check_request(struct hearing *h)
 {
 	const struct tsm_outline *q = &h->q;
@@ -171,7 +198,12 @@ static int check_request(struct hearing *h)
 	if (err)
 		return err;
 	h->warrant.kind = KV_WARRANT_IF_ALIVE;
-	err = q->part.len ? tsm_part_show(q->part, check_meta, h) : check_plain(h);
+	if (q->part.len)
+		err = tsm_part_show(q->part, check_meta, h);
+	else if (h->who.role == KV_ROLE_READER && q->writes)
+		err = check_reader_write(h);
+	else
+		err = check_plain(h);
 	h->warrant.piles_up = q->client && q->sequence - q->mark > KV_READER_REPLIES_MAX;
 	if (h->who.role < KV_ROLE_MOUNT && h->warrant.piles_up) {
 		h->warrant.kind = KV_WARRANT_IGNORE;
@@ -189,7 +221,7 @@ static int check_command(struct hearing *h)
 	case TSM_REQUEST:
 		return check_request(h);
 	case TSM_CANCEL:
-		h->warrant.status = ERR_INTERRUPTED; /* nothing depends on the fate of a read */
+		h->warrant.status = ERR_INTERRUPTED; /* a reader then reads its records again */
 		return check_owner(h, h->q.client);
 	case TSM_CLOSE:
 		return check_may_end(h, h->q.client);
@@ -207,7 +239,7 @@ static int check_command(struct hearing *h)
 int kv_warrant_of(const struct kv_access *a, struct kv_identity who, uint32_t group_count,
 		  struct slice command, struct kv_warrant *out)
 {
-	struct hearing h = {.access = a, .who = who};
+	struct hearing h = {.access = a, .who = who, .command = command};
 	int err = tsm_command_outline(command, 0, &h.q);
 
 	if (!err && h.q.last_group >= group_count) /* its other parts would hold their locks */

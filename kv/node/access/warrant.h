@@ -3,6 +3,7 @@
 #define PAXFS_KV_WARRANT_H
 
 #include "kv/access/ownership.h"
+#include "kv/node/access/reader_rules.h"
 
 #define KV_NODE_SEQUENCES     (1ull << 62) /* anonymous sequences from here on are the nodes' own */
 #define KV_READER_REPLIES_MAX 256u	   /* that a group keeps for a session of a reader */
@@ -13,6 +14,7 @@ enum kv_warrant_kind {
 	/* only for readers and tenants */
 	KV_WARRANT_BEGINS,   /* it makes a session's record */
 	KV_WARRANT_IF_ALIVE, /* it leaves a reply or a claim, which only a burial is sure to end */
+	KV_WARRANT_HOLDS,    /* the same, and a reader writes its locks or holds: see `reader` */
 	KV_WARRANT_PACED,    /* a mirror changes the catalog */
 	KV_WARRANT_LEAVES,   /* not for the log: the node buries the session instead */
 	KV_WARRANT_IGNORE,   /* not for the log: the node replies with `status` */
@@ -24,6 +26,7 @@ struct kv_warrant {
 	int status;
 	bool piles_up; /* its session has more than KV_READER_REPLIES_MAX unacknowledged requests */
 	bool foreign; /* after an error: the id is not the caller's */
+	struct kv_reader_terms reader;
 };
 
 /* ERR_ACCESS; ERR_SESSION for an id from before the close that is nobody's; ERR_PROTO, ERR_TOO_BIG. */

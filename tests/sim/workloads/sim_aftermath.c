@@ -188,6 +188,14 @@ static void repair(void)
 	must(sim_tenant_check_counter(kv, (1 << 24) + SIM_COUNTER_STEP), "read the counter");
 }
 
+static bool has_reader(const struct kv_access *a)
+{
+	for (uint32_t i = 0; i < a->pass_count; i++)
+		if (a->passes[i].state != KV_PASS_REVOKED && kv_pass_may_hold(&a->passes[i]))
+			return true;
+	return false;
+}
+
 /* The records of a mount stay until the sweep after its death has ended. */
 static void await_sweep(bool of_all)
 {
@@ -278,7 +286,7 @@ void sim_aftermath_work(struct sim_client_env *e)
 	}
 	for (char name[] = "l0"; name[1] < '0' + (int)SIM_CONFINED; name[1]++)
 		revoke_key(e, name);
-	await_sweep(true);
+	await_sweep(!has_reader(&sim_roster()->access)); /* the janitor stays for such a guest */
 	if (!sim_estate.awaits_rescue) /* its root may count no links until the repair */
 		must(fs_lookup(fs, FS_ROOT_INO, slice_str(SIM_INSIDE), &top), "find the volume");
 	if (back_up("after") != sum || top.ino != sim_estate.roots[0])

@@ -318,6 +318,8 @@ static void grant(struct sim_client_env *e, fs_ino inside, fs_ino outside)
 
 	passes[1] = reader_at(SIM_TENANT_MACHINE, "tenant");
 	tenant_key = passes[1].key;
+	/* Of all readers. Else the janitor would stay for them after the last writer. */
+	passes[0].withholds = sim_estate.writes && sim_level_in_force() >= KV_LEVEL_READER_HOLDS;
 	CHECK(kv_tenancy_add(&passes[0].tenancy, outside, slice_str("/" SIM_OUTSIDE)) == 0);
 	CHECK(kv_tenancy_add(&passes[1].tenancy, inside, slice_str("/" SIM_INSIDE)) == 0);
 	if (sim_estate.writes)

@@ -101,7 +101,10 @@ static void an_offer_keeps_its_volumes_and_dates(void)
 	const struct kv_tenancy t = largest();
 	struct kv_pass p = {.role = KV_ROLE_READER, .tenancy = t, .offered_s = 5, .expires_s = 6};
 
+	CHECK_FALSE(stored(p).withholds);
+	p.withholds = true;
 	p = stored(p);
+	CHECK_TRUE(p.withholds);
 	CHECK_TRUE(p.role == KV_ROLE_READER && p.state == KV_PASS_OFFERED && !p.mirror);
 	CHECK_TRUE(p.offered_s == 5 && p.expires_s == 6 && !p.export.prefix[0]);
 	CHECK_INT_EQ(p.tenancy.count, t.count);

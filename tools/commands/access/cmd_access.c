@@ -161,6 +161,18 @@ static int dispatch(struct access_args *a, struct cli_line *l)
 			 "or forget");
 }
 
+static int run_and_print(struct access_args *a, struct cli_line *l)
+{
+	int rc;
+
+	a->result = json_object();
+	rc = dispatch(a, l);
+	if (rc == CLI_OK && a->options.json)
+		rc = json_print(json_incref(a->result), JSON_INDENT(2));
+	json_decref(a->result);
+	return rc == CLI_OK ? cli_flush(rc) : rc;
+}
+
 int cmd_access(int argc, char **argv)
 {
 	struct access_args a = {
@@ -181,6 +193,10 @@ int cmd_access(int argc, char **argv)
 		 .rule = {PARSE_DURATION, 1, LIFETIME_S_MAX, "24h", .unit = NS_PER_S}},
 		{"--read-only", "a mount or user that cannot write", .set = &x->read_only,
 		 .verbs = "grant"},
+		{"--no-holds",
+		 "a read-only mount takes no locks that others see, and\n"
+		 "keeps no deleted file open",
+		 .set = &a.pass.withholds, .verbs = "grant"},
 		{"--volume PATH", "confine a mount to this volume; up to 8 times",
 		 .take = access_take_volume, .to = &a, .offers = "@files", .verbs = "grant"},
 		{"--cache-fsync",
@@ -222,14 +238,6 @@ int cmd_access(int argc, char **argv)
 		 .set = &a.options.as_node, .verbs = "ls grant revoke rotate"},
 		{0}};
 	struct cli_line l = {help, options, .client = &a.options, .words_max = INT_MAX};
-	int rc;
 
-	if (!cli_parse(&l, argc, argv))
-		return l.status;
-	a.result = json_object();
-	rc = dispatch(&a, &l);
-	if (rc == CLI_OK && a.options.json)
-		rc = json_print(json_incref(a.result), JSON_INDENT(2));
-	json_decref(a.result);
-	return rc == CLI_OK ? cli_flush(rc) : rc;
+	return cli_parse(&l, argc, argv) ? run_and_print(&a, &l) : l.status;
 }

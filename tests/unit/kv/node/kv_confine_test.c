@@ -31,6 +31,7 @@ static const struct slice none;
 static struct txn_mini m;
 static struct buf body;
 static struct kv_confine_terms terms;
+static bool holds;
 static size_t row; /* of the table that a test is at */
 
 static void teardown(void)
@@ -43,6 +44,7 @@ static void setup(void)
 {
 	txn_mini_init(&m);
 	row = 0;
+	holds = false;
 }
 
 /* ---- frames ---- */
@@ -53,7 +55,7 @@ static bool allows(uint8_t type, struct slice call)
 	bool yes;
 
 	kv_group_request_encode(&frame, 1, call);
-	yes = kv_confine_allows(&tenancy, type, buf_slice(&frame), &terms);
+	yes = kv_confine_allows(&tenancy, holds, type, buf_slice(&frame), &terms);
 	buf_release(&frame);
 	return yes;
 }
@@ -170,7 +172,7 @@ static void each_type_of_frame_has_its_rule(void)
 		for (size_t i = 0; i < COUNT(calls); i++)
 			ever |= allows(row, buf_slice(&calls[i]));
 		if (ever != (always || memchr(judged, (int)row, sizeof(judged))) ||
-		    kv_confine_allows(&tenancy, row, none, &terms) != always ||
+		    kv_confine_allows(&tenancy, holds, row, none, &terms) != always ||
 		    allows(row, S("\xff")) != always)
 			CHECK_FAIL("frame %zu has another rule than this test knows", row);
 	}
@@ -371,6 +373,41 @@ static void mutations_touch_only_sessions(void)
 	}
 }
 
+static void expect_alone(bool want)
+{
+	struct txn_part p = take_part();
+
+	EXPECT(command, want, encode(&b, &p, 1, (struct tsm_request){0}));
+	txn_parts_release(&p, 1);
+}
+
+/* The warrant judges the values. */
+static void a_holder_writes_records_only_for_its_volumes(void)
+{
+	static const struct span writes[] = {
+		{true, .key = B(OWN "L")},
+		{false, .key = B(OTHER "L")},
+		{true, .key = B(TOP "H\0\5\x80\x10\0\0\0\7session!")},
+		{false, .key = B(TOP "H\0\5\x80\x20\0\0\0\7session!")},
+		{true, .key = B(TOP "Msession!")},
+	};
+
+	for (const struct span *s = writes; (row = s - writes) < COUNT(writes); s++) {
+		for (int i = 0; i < 2; i++) {
+			holds = i;
+			txn_put(&m, s->key, S("value"));
+			expect_alone(holds && s->allowed);
+		}
+	}
+	txn_get(&m, S(TOP "Q"));
+	expect_alone(true);
+	txn_get(&m, S(TOP "Q")); /* it would wait for a writer's file, and others behind it */
+	txn_get(&m, S(OWN "I"));
+	expect_alone(false);
+	txn_scan(&m, S(TOP "H"), S(TOP "I"), 1);
+	expect_alone(false);
+}
+
 static void commands_take_no_locks_and_steer_nothing(void)
 {
 	static const struct tsm_large large = {.client = 7, .sequence = 9};
@@ -498,6 +535,7 @@ static const struct check_test tests[] = {
 	T(wishes_stay_inside),
 	T(references_follow_only_pointers),
 	T(mutations_touch_only_sessions),
+	T(a_holder_writes_records_only_for_its_volumes),
 	T(commands_take_no_locks_and_steer_nothing),
 	T(surveys_of_the_store_are_refused),
 	T(volumes_are_only_its_own),

@@ -142,7 +142,7 @@ static bool allows(uint8_t type, struct buf *call)
 
 	kv_group_request_encode(&frame, 1, buf_slice(call));
 	terms = (struct kv_confine_terms){0};
-	yes = kv_confine_allows(&tenancy, type, buf_slice(&frame), &terms);
+	yes = kv_confine_allows(&tenancy, false, type, buf_slice(&frame), &terms);
 	buf_release(&frame);
 	buf_release(call);
 	return yes;

@@ -143,6 +143,7 @@ struct fs_options {
 	uint64_t cache_bytes;	   /* memory for the blocks that fs_read_cached keeps */
 	bool read_only;
 	bool observer; /* read-only, and writes no record at all: takes no locks, holds no orphans */
+	bool reader;   /* read-only, and writes only its own shared locks and holds */
 	bool janitor;  /* it stands in for a mount, so its sweeps drop the locks of the dead, too */
 	bool frozen;   /* the backend never changes, so hints answer without a request */
 	bool atime; /* default: relatime */

@@ -129,10 +129,11 @@ struct fs *fs__new(const struct fs_backend *b, const struct fs_options *o)
 	fs->b = *b;
 	if (o)
 		fs->o = *o;
-	if (fs->o.observer) {
-		fs->o.read_only = true;
+	CHECK(!fs->o.observer || !fs->o.reader);
+	fs->o.read_only |= fs->o.observer || fs->o.reader;
+	fs->o.keep_locks &= !fs->o.reader; /* a delegation is exclusive */
+	if (fs->o.observer)
 		fs->b.session = 0;
-	}
 	fs->hash_mask = UINT64_MAX;
 	fs__hints_init(&fs->hints);
 	block_cache_init(&fs->cache, fs->o.cache_bytes);

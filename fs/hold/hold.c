@@ -234,15 +234,19 @@ static int join_once(struct fs_op *op, uint64_t session, struct fs_queue *q)
 		err = fs__op_value(op, 0)->status;
 	if (!err)
 		err = fs__queue_decode(fs__op_value(op, 0)->value, q);
+	if (err == ERR_NOT_FOUND && op->fs->o.reader)
+		return ERR_BUSY; /* the janitor is about to make it */
 	if (err && err != ERR_NOT_FOUND)
 		return err;
 	fs__op_reset(op);
+	if (op->fs->o.reader)
+		txn_if_field_u64(&op->m, fs__key_slice(&queue), FS_F_HEAD, q->head);
 	if (err)
 		add_new_queue(op, &queue);
 	else
 		txn_add(&op->m, fs__key_slice(&queue), FS_F_CHANGES, 1, false);
 	rec = (struct fs_mount_rec){.cursor = q->head};
-	if (op->fs->o.volume.root)
+	if (op->fs->o.volume.root || op->fs->o.reader)
 		rec.cleaner = FS_CLEANER_OF_TENANT;
 	fs__mount_encode(b, &rec);
 	fs__key_mount(&mount, session);
@@ -299,6 +303,7 @@ void fs__holds_free(struct fs *fs)
 	hold__release(&fs->holds->pending);
 	hold__release(&fs->holds->fresh);
 	hold__release(&fs->holds->released);
+	mem_free(fs->holds->patrol);
 	mem_free(fs->holds);
 }
 
@@ -407,8 +412,13 @@ void fs__holds_leave(struct fs *fs)
 	struct fs_holds *h = fs->holds;
 	unsigned tries = 0;
 	struct fs_op op;
-	int err = h->lost ? ERR_SESSION : drain(fs);
+	int err;
 
+	if (fs->o.reader) {
+		hold__reader_leave(fs);
+		return;
+	}
+	err = h->lost ? ERR_SESSION : drain(fs);
 	if (err || !h->session || h->unreaped)
 		return; /* what is left waits for the end of the session */
 	fs__op_begin(&op, fs);

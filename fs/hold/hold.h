@@ -32,6 +32,18 @@
 #define HOLD_LEAVE_TRIES  100u
 #define HOLD_VERSION_ANY  UINT64_MAX /* of Q: not known */
 
+#define HOLD_PATROL_NS	  (250 * NS_PER_MS) /* between the janitor's looks at readers */
+#define HOLD_PATROL_LAG	  40u		    /* a reader may lag for so many of them; */
+#define HOLD_PATROL_HURRY 2u		    /* while space is short, for so many */
+
+static_assert(HOLD_PATROL_LAG * HOLD_PATROL_NS >= 2 * HOLD_LAZY_NS, "a lazy cursor does not lag");
+
+#define FS_F_HELD_SINCE	 ((struct txn_field){.offset = 0, .width = 8}) /* of an H */
+#define FS_HOLD_RELEASED 0u /* there: the reader has closed the file */
+
+struct hold_patrol;
+struct kv_janitor;
+
 struct hold_list { /* of inodes */
 	fs_ino *v; /* owned */
 	uint32_t count, cap;
@@ -40,6 +52,7 @@ void hold__add(struct hold_list *l, fs_ino ino);
 void hold__add_once(struct hold_list *l, uint64_t number); /* for short lists */
 void hold__add_all(struct hold_list *l, const struct hold_list *from);
 void hold__take(struct hold_list *to, struct hold_list *from, uint32_t max); /* the first ones */
+bool hold__has(const struct hold_list *sorted, uint64_t number);
 void hold__release(struct hold_list *l);
 
 struct hold_batch { /* one that this mount has to finish */
@@ -92,6 +105,7 @@ struct fs_holds {
 
 	fs_ino gone[HOLD_GONE]; /* orphans that will never be opened here any more */
 	fs_pinned_fn *pinned; /* NULL: unlinks pin nothing */
+	struct hold_patrol *patrol; /* of the janitor; else NULL */
 };
 
 /* Errors that another try may cure. */
@@ -134,6 +148,7 @@ void hold__kick_batches(struct fs *fs);
 uint64_t hold__backlog(const struct fs *fs); /* orphans that this mount has yet to delete */
 /* Deletes H of that session, and what nobody holds any more. */
 int hold__let_go(struct fs *fs, const struct hold_list *inos, uint64_t session);
+int hold__take_from(struct fs *fs, const struct hold_list *inos, uint64_t session); /* reaps later */
 /* From the list on its way: 0 when deleted, or in a batch. */
 int hold__settle(struct fs *fs, const struct hold_list *inos);
 int hold__mark_asked(struct fs *fs, fs_ino ino);
@@ -167,6 +182,16 @@ int hold__scan(struct fs *fs, uint8_t kind, const struct fs_key *after, bool key
 	       hold_scan_fn *fn, void *ctx);
 /* Adds to @held, in order, those of @inos that have an H record of anybody. */
 int hold__find_held(struct fs *fs, const struct hold_list *inos, struct hold_list *held);
+
+/* ---- hold_reader.c: a mount with a read-only key ---- */
+int hold__reader_let_go(struct fs *fs, const struct hold_list *inos);
+void hold__reader_leave(struct fs *fs);
+
+/* ---- hold_patrol.c: the janitor looks after readers ---- */
+void hold__patrol_begin(struct fs *fs, const struct kv_janitor *j); /* fs__holds_free ends it */
+void hold__patrol(struct fs *fs);				    /* once in HOLD_PATROL_NS */
+bool hold__is_overruled(const struct fs *fs, fs_ino ino, uint64_t session); /* that H keeps nothing */
+int hold__drop_ended_waits(struct fs *fs);
 
 /* ---- hold_found.c ---- */
 void hold__forgotten(struct fs *fs, fs_ino ino); /* by the kernel; may block */

@@ -4,7 +4,7 @@
 #include "fs/hold/hold.h"
 #include "fs/volume.h"
 
-#define LOOK_NS (100 * NS_PER_MS) /* at its duty */
+#define LOOK_NS (HOLD_PATROL_NS / 2) /* at its duty */
 #define REST_NS (2 * NS_PER_S)	  /* outlasts the last requests of a revoked tenant */
 
 /* ---- batches and holds of ended sessions without an M: no cleaner would find them ---- */
@@ -55,14 +55,17 @@ static bool has_work(struct fs *fs)
 
 /* ---- its life ---- */
 
-/* False: it must leave. It returns early if its duty changes. */
-static bool rest(const struct kv_janitor *j, uint64_t ns)
+/* False: it must leave. It returns early if its duty changes. @fs may be NULL. */
+static bool rest(const struct kv_janitor *j, struct fs *fs, uint64_t ns)
 {
 	enum kv_janitor_duty duty = j->duty(j->node);
 
-	for (uint64_t slept = 0; slept < ns && j->duty(j->node) == duty; slept += LOOK_NS)
+	for (uint64_t slept = LOOK_NS; slept <= ns && j->duty(j->node) == duty; slept += LOOK_NS) {
 		if (duty == KV_JANITOR_LEAVES || fiber_sleep(LOOK_NS) != 0)
 			return false;
+		if (fs && slept % HOLD_PATROL_NS == 0 && j->is_reader(j->node, 0))
+			hold__patrol(fs);
+	}
 	return j->duty(j->node) != KV_JANITOR_LEAVES;
 }
 
@@ -70,12 +73,15 @@ static bool serve(const struct kv_janitor *j, struct fs *fs)
 {
 	bool is_done = false;
 
+	hold__patrol_begin(fs, j);
 	while (!is_done && !fs->replaced && !fs->holds->lost) {
 		bool finishes = j->duty(j->node) == KV_JANITOR_FINISHES;
 
-		if (!rest(j, finishes ? REST_NS : HOLD_LOOK_NS))
+		if (!rest(j, fs, finishes ? REST_NS : HOLD_LOOK_NS))
 			break;
 		is_done = take_strays(fs) == 0 && finishes && !has_work(fs);
+		if (j->is_reader(j->node, 0))
+			is_done &= hold__drop_ended_waits(fs) == 0;
 	}
 	return is_done && j->duty(j->node) == KV_JANITOR_FINISHES;
 }
@@ -95,7 +101,7 @@ bool fs_volumes_be_janitor(const struct kv_janitor *j)
 	do {
 		fs_backend_kv(&b, j->client, j->env, j->fibers);
 		err = fs_open(&b, &o, &fs, &m);
-	} while (err == ERR_READ_ONLY && rest(j, HOLD_LOOK_NS));
+	} while (err == ERR_READ_ONLY && rest(j, NULL, HOLD_LOOK_NS));
 	is_done = !err && serve(j, fs);
 	fs_close(fs);
 	return is_done;

@@ -119,9 +119,10 @@ static int by_number(const void *a, const void *b)
 	return x < y ? -1 : x > y;
 }
 
-static bool has(const struct hold_list *l, uint64_t id)
+bool hold__has(const struct hold_list *sorted, uint64_t number)
 {
-	return l->count > 0 && bsearch(&id, l->v, l->count, sizeof(id), by_number);
+	return sorted->count > 0 &&
+	       bsearch(&number, sorted->v, sorted->count, sizeof(number), by_number);
 }
 
 /* Read after M: whose session is not there then has ended, for it was there when M was written. */
@@ -131,7 +132,7 @@ int hold__mounts_alive(struct fs *fs, struct hold_mounts *m)
 	int err = sessions_read(fs, &sessions);
 
 	for (uint32_t i = 0; !err && i < m->count; i++)
-		m->v[i].alive = has(&sessions, m->v[i].session);
+		m->v[i].alive = hold__has(&sessions, m->v[i].session);
 	hold__release(&sessions);
 	return err;
 }
@@ -153,7 +154,7 @@ int hold__forget_strays(struct fs *fs, struct hold_list *sessions)
 	if (!err)
 		err = sessions_read(fs, &alive);
 	for (uint32_t i = 0; !err && i < sessions->count; i++)
-		if (!has(&joined, sessions->v[i]) && !has(&alive, sessions->v[i]))
+		if (!hold__has(&joined, sessions->v[i]) && !hold__has(&alive, sessions->v[i]))
 			sessions->v[i] = 0;
 	hold__release(&joined);
 	hold__release(&alive);
@@ -261,7 +262,7 @@ static void take_found(struct sweep *s, const struct fs_key *key, const struct t
 	if (v->status || fs__reap_decode(v->value, &g) || !fs__key_parse(fs__key_slice(key), &p))
 		return;
 	if (!is_inherited(s, p.number) &&
-	    (has(sessions, g.session) || (g.session == 0 && g.what == FS_REAP_STAGED)))
+	    (hold__has(sessions, g.session) || (g.session == 0 && g.what == FS_REAP_STAGED)))
 		return;
 	if (g.what == FS_REAP_INODE)
 		adopt_orphan(fs, p.number);
@@ -295,7 +296,7 @@ static void take_locks(struct fs *fs, const struct fs_key *key, const struct txn
 		for (uint32_t i = 0; i < lists[k]->count; i++) {
 			const struct fs_lock *l = &lists[k]->v[i];
 
-			if (l->session != last && !has(sessions, l->session))
+			if (l->session != last && !hold__has(sessions, l->session))
 				drop_ended_locks(fs, be64_get(key->b + 2), l);
 			last = l->session;
 		}
@@ -575,6 +576,6 @@ static void clean(struct fs *fs, struct fs_task *t)
 
 void hold__look_for_dead(struct fs *fs)
 {
-	if (!fs->holds->cleaning && !fs->o.volume.root)
+	if (!fs->holds->cleaning && !fs->o.volume.root && !fs->o.reader)
 		fs->holds->cleaning = fs__background(fs, clean, 0) == 0;
 }

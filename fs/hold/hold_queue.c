@@ -419,9 +419,13 @@ static void add_holds(struct fs_op *op, uint32_t first, uint64_t cursor)
 		fs__key_hold(&k, h->pending.v[i], h->session);
 		txn_put_always(&op->m, fs__key_slice(&k), slice_of(since, sizeof(since)));
 	}
+	if (end < h->pending.count)
+		return;
 	fs__key_mount(&k, h->session);
-	if (end >= h->pending.count)
-		txn_max(&op->m, fs__key_slice(&k), FS_F_CURSOR, cursor);
+	txn_max(&op->m, fs__key_slice(&k), FS_F_CURSOR, cursor);
+	fs__key_queue(&k);
+	if (op->fs->o.reader)
+		txn_if_field_min(&op->m, fs__key_slice(&k), FS_F_HEAD, cursor);
 }
 
 /* H first, then (or with the last ones) the cursor: it says that they are there. */
@@ -430,6 +434,7 @@ static int write_holds(struct fs *fs, uint64_t cursor)
 	struct fs_holds *h = fs->holds;
 	struct fs_op op;
 	uint32_t i = 0;
+	bool again;
 	int err;
 
 	drop_closed(fs);
@@ -438,11 +443,15 @@ static int write_holds(struct fs *fs, uint64_t cursor)
 	do {
 		add_holds(&op, i, cursor);
 		err = fs__op_exec_for(&op, TXN_FOR_RECORDS);
-		if (fs__err_transient(err))
-			err = fs__op_conflict(&op);
-		else
+		again = fs__op_again(&op, &err);
+		if (err == ERR_TOO_BIG && fs->o.reader && i < h->pending.count) {
+			h->pending.count = i; /* its key is at its cap, so the others will go */
+			again = true;
+		} else if (!err && !again) {
 			i += HOLD_NOTE_MAX;
-	} while (!err && (i == 0 || i < h->pending.count));
+			again = i < h->pending.count;
+		}
+	} while (again);
 	fs__op_end(&op);
 	if (err == ERR_CONDITION)
 		return ERR_SESSION;
@@ -496,7 +505,7 @@ static int read_queue(struct fs *fs, struct fs_task *t)
 		if (!err)
 			err = pass_batches(fs, r.last);
 		hold__turn_give(fs);
-		if (!err && r.owner)
+		if (!err && r.owner && !fs->o.reader)
 			err = hold__adopt(fs, 0);
 		if (!TAILQ_EMPTY(&h->batches))
 			hold__kick_batches(fs);

@@ -59,7 +59,8 @@ int hold__find_held(struct fs *fs, const struct hold_list *inos, struct hold_lis
 	if (!err && s.by.count > 0)
 		err = hold__forget_strays(fs, &s.by);
 	for (uint32_t i = 0; !err && i < s.found.count; i++)
-		if (s.by.v[i] && (held->count == 0 || held->v[held->count - 1] != s.found.v[i]))
+		if (s.by.v[i] && !hold__is_overruled(fs, s.found.v[i], s.by.v[i]) &&
+		    (held->count == 0 || held->v[held->count - 1] != s.found.v[i]))
 			hold__add(held, s.found.v[i]);
 	hold__release(&s.found);
 	hold__release(&s.by);
@@ -411,6 +412,35 @@ static int give_up(struct fs *fs, const struct hold_list *l, uint64_t session, s
 	return err;
 }
 
+static int give_up_all(struct fs *fs, const struct hold_list *inos, uint64_t session,
+		       struct hold_list *asked)
+{
+	int err = hold__turn_take(fs);
+
+	if (err)
+		return err;
+	for (uint32_t i = 0; !err && i < inos->count; i += HOLD_LET_GO_MAX) {
+		uint32_t n = inos->count - i < HOLD_LET_GO_MAX ? inos->count - i : HOLD_LET_GO_MAX;
+		struct hold_list piece = {.v = inos->v + i, .count = n};
+
+		err = give_up(fs, &piece, session, asked);
+	}
+	hold__turn_give(fs);
+	return err;
+}
+
+/* After an error, any of their G records may have become this session's. */
+int hold__take_from(struct fs *fs, const struct hold_list *inos, uint64_t session)
+{
+	struct hold_list asked = {0};
+	int err = give_up_all(fs, inos, session, &asked);
+
+	hold__add_all(&fs->holds->released, err ? inos : &asked);
+	hold__kick(fs);
+	hold__release(&asked);
+	return err;
+}
+
 int hold__let_go(struct fs *fs, const struct hold_list *inos, uint64_t session)
 {
 	struct hold_list asked = {0}, held = {0};
@@ -418,19 +448,9 @@ int hold__let_go(struct fs *fs, const struct hold_list *inos, uint64_t session)
 	int err;
 
 	fs__duty_begin(fs, &duty, SAVED_RELEASED, inos);
-	err = hold__turn_take(fs);
-	if (err)
-		goto out;
-	for (uint32_t i = 0; !err && i < inos->count; i += HOLD_LET_GO_MAX) {
-		uint32_t n = inos->count - i < HOLD_LET_GO_MAX ? inos->count - i : HOLD_LET_GO_MAX;
-		struct hold_list piece = {.v = inos->v + i, .count = n};
-
-		err = give_up(fs, &piece, session, &asked);
-	}
-	hold__turn_give(fs);
+	err = fs->o.reader ? hold__reader_let_go(fs, inos) : give_up_all(fs, inos, session, &asked);
 	if (!err)
 		err = reap_free(fs, &asked, &held);
-out:
 	fs__duty_end(&duty);
 	hold__release(&asked);
 	hold__release(&held);

@@ -72,6 +72,8 @@ static int hold_anew(struct fs *fs, struct fs_node *n)
 {
 	int err;
 
+	if (fs->o.reader) /* by counting renewals, it could keep any deletion from ending */
+		return ERR_STALE;
 	n->held = true;
 	err = put_hold(fs, n->ino);
 	if (!err)

@@ -4,6 +4,7 @@
 
 #include <unistd.h>
 
+#include "base/err.h"
 #include "base/logger.h"
 #include "kv/node/node_internal.h"
 #include "tests/lib/check.h"
@@ -38,6 +39,36 @@ static inline void stop_here(void)
 	loop_run(f.loop);
 	kv_node_free(here);
 	here = NULL;
+}
+
+static inline struct kv_client *inner_client(struct kv_transport *transport)
+{
+	struct kv_client *c = NULL;
+
+	CHECK_OK(kv_client_open(&(struct kv_client_config){.endpoints = f.nodes[3].address,
+							   .transport = transport,
+							   .env = loop_env(f.loop),
+							   .fibers = loop_fibers(f.loop),
+							   .timeout_ns = KVF_DEADLINE_NS,
+							   .session = true},
+				&c, &f.error));
+	return c;
+}
+
+static inline bool inner_has(struct kv_client *c, struct slice key)
+{
+	struct txn_result r;
+	struct txn_mini probe;
+	int err;
+
+	txn_mini_init(&probe);
+	txn_result_init(&r);
+	txn_if_absent(&probe, key);
+	err = txn_exec(kv_client_executor(c), &probe, &r);
+	CHECK_TRUE(err == 0 || err == ERR_CONDITION);
+	txn_result_release(&r);
+	txn_mini_release(&probe);
+	return err != 0;
 }
 
 static inline bool pause_until(uint64_t end_ns)

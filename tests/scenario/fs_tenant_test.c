@@ -20,20 +20,6 @@ static uint64_t now_ns(void)
 	return env_mono_ns(loop_env(f.loop));
 }
 
-static struct kv_client *open_client(struct kv_transport *transport)
-{
-	struct kv_client *c = NULL;
-
-	CHECK_OK(kv_client_open(&(struct kv_client_config){.endpoints = f.nodes[3].address,
-							   .transport = transport,
-							   .env = loop_env(f.loop),
-							   .fibers = loop_fibers(f.loop),
-							   .timeout_ns = KVF_DEADLINE_NS,
-							   .session = true},
-				&c, &f.error));
-	return c;
-}
-
 /* Sends `m`, and empties it. */
 static int send_within(uint64_t ns)
 {
@@ -73,22 +59,6 @@ static int reserve(uint64_t ns)
 	fs__meta_key(&key, KV_KEY_INODES);
 	txn_add(&m, fs__key_slice(&key), FS_F_COUNTER, FS_INO_BATCH, false);
 	return send_within(ns);
-}
-
-static bool is_stored(const struct fs_key *k)
-{
-	struct txn_result r;
-	struct txn_mini probe;
-	int err;
-
-	txn_mini_init(&probe);
-	txn_result_init(&r);
-	txn_if_absent(&probe, fs__key_slice(k));
-	err = txn_exec(kv_client_executor(trusted), &probe, &r);
-	CHECK_TRUE(err == 0 || err == ERR_CONDITION);
-	txn_result_release(&r);
-	txn_mini_release(&probe);
-	return err != 0;
 }
 
 static void numbers_stay_near_the_counter(void)
@@ -222,7 +192,7 @@ static void the_janitor_deletes_stray_records(void)
 	fs__key_hold(&hold, NUMBER(7), kv_client_id(tenant));
 	le64_put(value, kv_client_id(tenant));
 	le64_put(value + 8, NUMBER(7));
-	AWAIT(is_stored(&queue));
+	AWAIT(inner_has(trusted, fs__key_slice(&queue)));
 	txn_if_field_u64(&m, fs__key_slice(&queue), FS_F_HEAD, 0);
 	txn_set_u64(&m, fs__key_slice(&queue), FS_F_HEAD, 1);
 	txn_put(&m, fs__key_slice(&batch), slice_of(value, sizeof(value)));
@@ -231,7 +201,8 @@ static void the_janitor_deletes_stray_records(void)
 	CHECK_OK(send_within(KVF_DEADLINE_NS));
 	CHECK_OK(kvf_access(&f, KV_ACCESS_REVOKE, &pass));
 	AWAIT(here->sessions.has_tidied);
-	CHECK_FALSE(is_stored(&batch) || is_stored(&hold));
+	CHECK_FALSE(inner_has(trusted, fs__key_slice(&batch)));
+	CHECK_FALSE(inner_has(trusted, fs__key_slice(&hold)));
 }
 
 static void story(struct kvf *k)
@@ -245,7 +216,7 @@ static void story(struct kvf *k)
 		CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_LEAD, .group = g, .node = 3}));
 		AWAIT(kv_replica_serving(here->list[g]->replica));
 	}
-	trusted = open_client(k->transport);
+	trusted = inner_client(k->transport);
 	fs_backend_kv(&b, trusted, loop_env(k->loop), loop_fibers(k->loop));
 	CHECK_OK(fs_format(&b, &(struct fs_cred){0}));
 	guest_open(&guest, k, NULL);
@@ -257,7 +228,7 @@ static void story(struct kvf *k)
 	CHECK_OK(kvf_access(k, KV_ACCESS_GRANT, &pass));
 	CHECK_OK(kv_transport_net_new(k->loop, &guest.transport));
 	kv_transport_net_guard(guest.transport, &guest.guard);
-	tenant = open_client(guest.transport);
+	tenant = inner_client(guest.transport);
 	numbers_stay_near_the_counter();
 	reservations_are_paced();
 	stamps_stay_near_the_time();

@@ -5,6 +5,8 @@
 
 uint64_t lock__exemption(const struct fs *fs)
 {
+	if (fs->o.reader)
+		return LOCK_TICKET_READER;
 	return fs->o.shared_maps ? LOCK_TICKET_OPTION : 0;
 }
 
@@ -192,7 +194,7 @@ bool lock__take_mark(struct lock_node *n, const struct txn_value *inode)
 
 void lock__note_death(const struct fs *fs, struct lock_table *t, uint64_t session)
 {
-	if (obeys_rule(fs) && t->home == session)
+	if ((obeys_rule(fs) || fs->o.reader) && t->home == session)
 		t->flags |= LOCK_HOME_DIED;
 }
 

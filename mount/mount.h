@@ -37,7 +37,8 @@ struct mount_options {
 	bool mode_only; /* for a server that ignores ACLs: a file with one is its owner's alone */
 	uint32_t lease_cache_mib;	     /* memory for names and attributes under leases */
 	uint64_t entry_timeout_ns, attr_timeout_ns; /* the kernel keeps them so long, true or not */
-	bool observer; /* read-only, and the store lets it write no record */
+	bool observer; /* its key may only read */
+	bool may_hold; /* but the store lets that key take shared locks, and keep deleted files */
 	bool idmap;    /* allows id-mapped mounts, so most requests lack their caller's ids */
 	bool exclusive; /* among the mounts with this option, one at a time owns the root */
 	uint32_t store_owner; /* the user who runs a local store; UINT32_MAX: not given */

@@ -100,7 +100,7 @@ static int open_fs(struct mount *mt, struct fs_options *o, bool session)
 	}
 	mt->msg->text[0] = '\0';
 	mt->views->snapshots.treeless = o->observer = true;
-	o->cache_fsync = false;
+	o->cache_fsync = o->reader = false;
 	mt->fs = fs_open_treeless(&mt->backend, o);
 	fs_set_hash_key(mt->fs, kv_client_layout(mt->client)->cluster); /* for its fingerprint */
 	return 0;
@@ -111,6 +111,24 @@ static void inherit_exclusive(struct mount *mt)
 	fs_exclusive_inherit(mt->fs, &(struct fs_exclusive){.dir = mt->state->head->top,
 							    .token = mt->state->head->exclusive_token,
 							    .lost = exclusive_lost});
+}
+
+/* The kernel learns only once whether it sends locks, so a successor cannot become a reader. */
+static void choose_kind(const struct mount *mt, struct fs_options *o)
+{
+	const struct handover_head *head = mt->state->head;
+	const struct mount_options *given = mt->cfg->options;
+
+	o->reader = head->phase == HANDOVER_NEW ? given->may_hold && !given->snapshot
+						: head->observer & HANDOVER_READER;
+	o->observer = !o->reader && (given->observer || given->snapshot);
+	o->cache_fsync = mount_options_claims(given) && !given->observer && !given->snapshot;
+}
+
+static void note_kind(struct mount *mt, const struct fs_options *o)
+{
+	mt->is_reader = o->reader;
+	mt->local_locks = mt->cfg->options->local_locks || (mt->cfg->options->observer && !o->reader);
 }
 
 int mount__connect(struct mount *mt, bool session)
@@ -175,12 +193,12 @@ int mount__connect(struct mount *mt, bool session)
 		return err;
 	o.volume = (struct fs_confinement){mt->cfg->options->volume.root, mt->cfg->options->volume.path};
 	o.fence = mt->cfg->options->file_fence ? NULL : &mt->fence->table;
-	o.observer = mt->cfg->options->observer || mt->cfg->options->snapshot;
-	o.cache_fsync = mount_options_claims(mt->cfg->options) && !o.observer;
+	choose_kind(mt, &o);
 	fs_backend_kv(&mt->backend, mt->client, loop_env(mt->loop), loop_fibers(mt->loop));
 	err = open_fs(mt, &o, session);
 	if (err)
 		return err;
+	note_kind(mt, &o);
 	fs_pins_enable(mt->fs, mount__pinned);
 	inherit_exclusive(mt);
 	return 0;

@@ -47,8 +47,8 @@ static int take_write_error(struct mount_pages *p, uint64_t fh)
  * on writing mapped pages back, and never asks again, for any file of the mount. */
 void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
-	const struct mount_options *o = ((struct mount *)fuse_req_userdata(req))->cfg->options;
-	struct mount_pages *p = mount__view() ? NULL : mount__pages_of(fuse_req_userdata(req), ino);
+	struct mount *mt = fuse_req_userdata(req);
+	struct mount_pages *p = mount__view() ? NULL : mount__pages_of(mt, ino);
 	int err = 0;
 
 	if (p)
@@ -57,9 +57,9 @@ void mount__op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 		fuse_reply_err(req, 0);
 		return;
 	}
-	if (o->cache_close) {
+	if (mt->cfg->options->cache_close) {
 		err = flush_for_close(req, mount__file_of(fi));
-	} else if (o->local_locks) {
+	} else if (mt->local_locks) {
 		fuse_reply_err(req, ENOSYS);
 		return;
 	}

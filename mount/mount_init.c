@@ -47,7 +47,7 @@ static uint64_t wanted_flags(const struct mount *mt)
 
 	if (o->default_permissions) /* which it implies */
 		flags |= FUSE_POSIX_ACL;
-	if (!o->local_locks)
+	if (!mt->local_locks)
 		flags |= FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS;
 	if (!o->no_direct_mmap)
 		flags |= MOUNT_DIRECT_IO_ALLOW_MMAP;

@@ -109,6 +109,8 @@ struct mount {
 	uint64_t device; /* st_dev, once mounted */
 	pid_t watchdog;	 /* not positive: none */
 	bool is_first;	 /* this server has answered INIT */
+	bool is_reader;	 /* as in struct fs_options */
+	bool local_locks; /* by the option, or because the store takes no locks from this key */
 	struct mount_features features; /* from INIT on */
 	struct loop_poll *poll;
 	struct loop_async *stop_async;

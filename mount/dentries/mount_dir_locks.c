@@ -129,7 +129,7 @@ static void look(struct env_timer *t)
 
 void mount__dir_locks_watch(struct mount *mt)
 {
-	if (mt->stopping || mt->cfg->options->local_locks || mt->cfg->options->snapshot)
+	if (mt->stopping || mt->local_locks || mt->cfg->options->snapshot)
 		return;
 	mt->dentries->locks.timer.fire = look;
 	look_after(mt->dentries, PAUSE_MIN_NS);

@@ -78,6 +78,7 @@ struct handover_chunk {
 };
 
 #define HANDOVER_TREELESS 2u /* in `observer`: the mount of a standby. 0.5.0 refuses it */
+#define HANDOVER_READER	  4u /* in `observer`: it writes its locks and holds. 0.7.0 refuses it */
 
 struct handover_head {
 	char magic[8];
@@ -100,7 +101,7 @@ struct handover_head {
 	uint64_t top;	     /* the inode that is the root */
 	uint64_t snapshot;   /* the id of -o snapshot */
 	uint64_t fingerprint; /* of that root; it tells stores apart */
-	uint64_t observer;   /* the mount writes no record */
+	uint64_t observer;   /* the mount's key may only read */
 	char control_dir[256];
 	uint64_t first_view;			    /* no earlier transaction is open */
 	uint64_t last_view, last_node;		    /* no successor gives these ids again */

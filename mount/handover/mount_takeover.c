@@ -35,6 +35,8 @@ void mount__share_identity(struct mount *mt)
 	head->observer = mt->cfg->options->observer;
 	if (mt->views->snapshots.treeless)
 		head->observer |= HANDOVER_TREELESS;
+	if (mt->is_reader)
+		head->observer |= HANDOVER_READER;
 	memcpy(head->control_dir, mt->views->name, sizeof(head->control_dir));
 	head->saved_version = mount__saved_version(mt);
 	head->phase = HANDOVER_SERVING;
@@ -47,7 +49,7 @@ static int check_identity(struct mount *mt)
 	if (head->fingerprint != fs_fingerprint(mt->fs, head->top))
 		return msg_set(mt->msg, ERR_IDENTITY, "the store at %s is not the mounted one",
 			       mt->cfg->endpoints);
-	if ((head->observer & ~HANDOVER_TREELESS) != mt->cfg->options->observer)
+	if ((head->observer & ~(HANDOVER_TREELESS | HANDOVER_READER)) != mt->cfg->options->observer)
 		return msg_set(mt->msg, ERR_ACCESS,
 			       "the key has another role than at the start: unmount, and mount again");
 	return 0;

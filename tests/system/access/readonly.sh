@@ -36,15 +36,6 @@ test_programs_read() {
 	[ "$(as reader px get --max-stale 5s repo/.git/HEAD)" = "$(cat "$MNT/repo/.git/HEAD")" ]
 	as reader px fsck
 }
-test_locks_and_open_files_stay_within_the_mount() {
-	echo text >"$MNT/doomed"
-	exec 7<"$MNT2/doomed"
-	flock 7
-	never flock -n "$MNT2/doomed" true
-	flock -n "$MNT/doomed" true
-	rm "$MNT/doomed"
-	never cat <&7
-}
 test_it_hears_of_changes() {
 	mkdir "$T/view" "$MNT/heard"
 	as reader px mount "$EP" "$T/view" -o notify=/heard
@@ -77,7 +68,7 @@ test_revoking_frees_locks() {
 }
 test_the_last_session_is_buried() {
 	end mount
-	holds clients 'length == 1'
-	until_true 15 holds clients 'length == 0'
+	px access revoke reader # the controller has a session for it
+	until_true 30 holds clients 'length == 0'
 }
 run_tests

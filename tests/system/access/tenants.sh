@@ -49,7 +49,7 @@ test_programs_read_in_each_mode() {
 		getfattr -n user.colour "$MNT2/a" | grep red
 		getfacl "$MNT2/a/big" | grep 'user:.*:r--'
 		[ "$(df --output=size -BM "$MNT2" | tail -n 1 | tr -d ' ')" = 1024M ]
-		flock "$MNT2/db" true
+		flock -s "$MNT2/db" true
 		never touch "$MNT2/new"
 	done
 	mount_as shop snapshot=first

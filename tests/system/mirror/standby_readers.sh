@@ -50,4 +50,12 @@ test_an_export_hides_private_snapshots() {
 	[ -d "$B/$private" ]
 	[ ! -e "$T/exported/$private" ]
 }
+test_a_read_only_key_mounts_it() {
+	unmount_quietly "$T/exported"
+	at b access close --yes
+	at b access grant mount reader --read-only --make-key "$T/reader.key"
+	at b mount -o "keyfile=$T/reader.key" "$(endpoints_of b)" "$T/exported"
+	flock "$T/exported/latest/file" cmp "$A/file" "$T/exported/latest/file"
+	at b status -o json | jq -e 'all(.nodes[].refused; .role == 0)'
+}
 run_tests

@@ -55,6 +55,7 @@ static int on_admitted(void *ctx, struct msg *m)
 	const struct kv_trust *t = &a->keyring->trust;
 
 	a->options.observer = t->who.role == KV_ROLE_READER;
+	a->options.may_hold = a->options.observer && t->who.may_hold;
 	if (keyring_is_open_store(a->keyring))
 		msg_set(&a->notice, 0, KEYRING_OPEN_STORE);
 	else if (t->runner_guessed)
@@ -63,7 +64,6 @@ static int on_admitted(void *ctx, struct msg *m)
 	else if (a->options.observer && !a->options.read_only)
 		msg_set(&a->notice, 0, "your key may only read: mounting read-only");
 	a->options.read_only |= a->options.observer;
-	a->options.local_locks |= a->options.observer;
 	if (a->notice.text[0])
 		log_info("%s", a->notice.text);
 	return t->who.pass.tenancy.count ? choose_volume(&a->options, &t->who.pass.tenancy, m) : 0;

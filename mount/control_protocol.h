@@ -33,12 +33,13 @@
  *     from PATH          the old name of the rename that follows
  *     change KIND TYPE PATH       KIND: A, M, D or R; TYPE: d for a directory, else f
  *     group GID COUNT PATH        new files of another group have replaced so many of this one
- *     exposed GID COUNT PATH      after "groups" has failed: so many of those grant more than
- * before acl GID COUNT PATH          after "groups": so many grant more, because they lost their
- * ACL conflict WHY PATH           WHY: changed or locked unchanged                   follows the
- * conflicts of a view that has only read progress DONE TOTAL end ERROR TEXT              ERROR: the
- * number of a code of base/err.h, 0 for success; TEXT: one sentence for the user that says what to
- * do, or empty
+ *     exposed GID COUNT PATH      after "groups" has failed: so many of those grant more now
+ *     acl GID COUNT PATH          after "groups": so many grant more, having lost their ACL
+ *     conflict WHY PATH           WHY: changed or locked
+ *     unchanged                   follows the conflicts of a view that has only read
+ *     progress DONE TOTAL
+ *     end ERROR TEXT              ERROR: the number of a code of base/err.h, 0 for success; TEXT:
+ *                                 one sentence for the user that says what to do, or empty
  *
  * A mount of version 1 answers "version" with USAGE, as all mounts answer an unknown request. A
  * client that does not ask gets version 1. Clients skip unknown records. From version 2, the

@@ -67,6 +67,14 @@ static void add_ranges(struct buf *map, uint32_t *ids, size_t count)
 	}
 }
 
+static bool lists(const struct buf *groups, uint32_t gid)
+{
+	for (size_t at = 0; at < groups->len; at += sizeof(gid))
+		if (memcmp(groups->data + at, &gid, sizeof(gid)) == 0)
+			return true;
+	return false;
+}
+
 /* If the mount itself runs in a user namespace, /proc shows foreign groups as the overflow gid. The
  * process need not have the group of that number. */
 static bool has_doubtful_group(const struct buf *groups, struct buf *text)
@@ -77,13 +85,11 @@ static bool has_doubtful_group(const struct buf *groups, struct buf *text)
 		return false;
 	overflow = (uint32_t)strtoul(read_text(AT_FDCWD, "/proc/sys/kernel/overflowgid", text),
 				     NULL, 10);
-	for (size_t at = 0; at < groups->len; at += sizeof(overflow))
-		if (memcmp(groups->data + at, &overflow, sizeof(overflow)) == 0)
-			return true;
-	return overflow == 0;
+	return lists(groups, overflow) || overflow == 0;
 }
 
-/* With "deny", nobody in the namespace can drop a group that a file's mode excludes. */
+/* With "deny", nobody in the namespace can drop a group that a file's mode excludes. But
+ * setgid() would drop a primary group that is not also a supplementary one. */
 static bool make_map(int process, const struct fuse_ctx *who, struct buf *map)
 {
 	struct buf text = BUF_INIT, groups = BUF_INIT;
@@ -91,7 +97,8 @@ static bool make_map(int process, const struct fuse_ctx *who, struct buf *map)
 	bool ok = owns_namespace(process, who->uid) &&
 		  strcmp(read_text(process, "setgroups", &text), "deny\n") == 0 &&
 		  proc_parse_status(read_text(process, "status", &text), &s, &groups) &&
-		  s.uid == who->uid && s.gid == who->gid && !has_doubtful_group(&groups, &text);
+		  s.uid == who->uid && s.gid == who->gid && !has_doubtful_group(&groups, &text) &&
+		  (groups.len == 0 || lists(&groups, who->gid));
 
 	buf_add(&groups, &who->gid, sizeof(uint32_t));
 	ok = ok && buf_ok(&groups);

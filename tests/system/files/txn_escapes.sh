@@ -11,7 +11,7 @@
 
 export T
 lib=$(cd "$(dirname "$0")/../lib" && pwd)
-as_member() { as=(setpriv --reuid "$USER_ID" --regid "$USER_ID" --groups '4010,4011,4020'); }
+as_member() { as=(setpriv --reuid "$USER_ID" --regid "$USER_ID" --groups "$USER_ID,4010,4011,4020"); }
 extra=()
 drop_extra() {
 	local place
@@ -364,6 +364,13 @@ test_only_the_callers_groups_are_mapped() {
 	as_member
 	is "$(run unshare -U bash -c "echo deny >/proc/\$\$/setgroups; $ask" "$OUT/lib" 2>/dev/null | xargs)" refused
 	is "$(run bash -c "$ask" "$OUT/lib" | xargs)" "refused $(xargs </proc/self/gid_map)"
+}
+
+# With a second gid in the map, setgid() would open a file whose mode excludes the primary group.
+test_the_primary_group_cannot_be_dropped() {
+	fresh
+	as=(setpriv --reuid "$USER_ID" --regid "$USER_ID" --groups 4010)
+	is "$(txn -- cat /proc/self/gid_map | xargs)" "$USER_ID $USER_ID 1"
 }
 
 test_a_users_own_mount_refuses_to_leak() {

@@ -244,6 +244,13 @@ struct proc_list proc_processes(void)
 	return list_of(0, "/proc");
 }
 
+struct proc_list proc_threads(pid_t pid)
+{
+	char path[PROC_PATH_SIZE];
+
+	return list_of(pid, proc_path(path, pid, ".."));
+}
+
 struct proc_list proc_descriptors(pid_t pid)
 {
 	char path[PROC_PATH_SIZE];

@@ -87,6 +87,7 @@ struct proc_list {
 };
 
 struct proc_list proc_processes(void);
+struct proc_list proc_threads(pid_t pid);
 struct proc_list proc_descriptors(pid_t pid);
 bool proc_list_next(struct proc_list *l);    /* false: the list has ended, and holds nothing */
 void proc_list_release(struct proc_list *l); /* ends it early */

@@ -22,6 +22,7 @@ constexpr unsigned DEATH_MS = 1000;
 
 struct descendant {
 	pid_t pid, parent;
+	pid_t thread; /* that still runs, if any does */
 	unsigned depth;
 	bool uses_view;
 	bool dying; /* it will run none of its code again */
@@ -64,7 +65,8 @@ static bool shares_our_mounts(pid_t pid)
 	       stat(proc_path(path, pid, "ns/mnt"), &theirs) == 0 && ours.st_ino == theirs.st_ino;
 }
 
-/* An inherited output has the same device, but belongs to a mount of our own namespace. */
+/* An inherited output has the same device, but belongs to a mount of our own namespace. The
+ * kernel reuses the ids of other mounts that have gone since we read the table. */
 static bool leads_into_view(const struct mount_table *t, int dir, const char *link)
 {
 	struct statx sx;
@@ -73,7 +75,7 @@ static bool leads_into_view(const struct mount_table *t, int dir, const char *li
 	    makedev(sx.stx_dev_major, sx.stx_dev_minor) != t->used->device)
 		return false;
 	for (const struct mount_row *r = t->rows; r < t->rows + t->count; r++)
-		if (r->id == sx.stx_mnt_id)
+		if (r->id == sx.stx_mnt_id && r->device == t->used->device)
 			return false;
 	return true;
 }
@@ -99,6 +101,22 @@ static bool has_children(void)
 	return waitid(P_ALL, 0, &info, WEXITED | WNOHANG | WNOWAIT) == 0;
 }
 
+/* After the main thread's pthread_exit(), only the other threads show the files of the process. */
+static pid_t running_thread(pid_t pid, struct proc_status *p)
+{
+	struct proc_list l = p->state == 'Z' ? proc_threads(pid) : (struct proc_list){0};
+	struct proc_status other;
+
+	while (!p->has_memory && proc_list_next(&l)) {
+		if (proc_status(l.number, &other, NULL) == PROC_SEEN && other.has_memory) {
+			pid = l.number;
+			*p = other;
+		}
+	}
+	proc_list_release(&l);
+	return pid;
+}
+
 /* It reads only `status`, because `stat` would wait for a process whose exec waits in the view. */
 static void take_census(const struct descendants *d, struct census *c)
 {
@@ -113,7 +131,10 @@ static void take_census(const struct descendants *d, struct census *c)
 		struct descendant x = {.pid = l.number};
 
 		if (proc_status(x.pid, &p, NULL) != PROC_SEEN ||
-		    !(x.depth = depth_below(d, self, p)) || shares_our_mounts(x.pid))
+		    !(x.depth = depth_below(d, self, p)))
+			continue;
+		x.thread = running_thread(x.pid, &p);
+		if (shares_our_mounts(x.thread))
 			continue;
 		x.parent = p.parent;
 		x.dying = !p.has_memory || (p.pending | p.shared_pending) >> (SIGKILL - 1) & 1;
@@ -139,7 +160,7 @@ void descendants_count(const struct descendants *d, const struct mount_table *t,
 	take_census(d, c);
 	all = members(c, &count);
 	for (size_t i = 0; i < count; i++) {
-		all[i].uses_view = uses_view(t, all[i].pid);
+		all[i].uses_view = uses_view(t, all[i].thread);
 		c->users += all[i].uses_view;
 	}
 }

@@ -260,6 +260,38 @@ test_a_job_is_awaited_without_limit() {
 	is "$(echo *)" 'first n second'
 }
 
+job_is_awaited() { # of the command that `start` has begun
+	until_true 60 grep -q 'background processes' "$T/stderr"
+	grep 'waiting for background' "$T/stderr"
+	: >"$OUT/go"
+	job_ends 0
+	[ -e second ]
+}
+
+test_a_job_without_its_main_thread_is_awaited() {
+	fresh
+	mkfifo "$OUT/go"
+	start "$PAXFS" txn --wait 60s -- sh -c '"$0" "$OUT/go" second &
+		until grep -q "^State:.Z" /proc/$!/status; do :; done' "$PROG/mainexit"
+	trap ': 1<>"$OUT/go"' EXIT
+	job_is_awaited
+}
+
+# The mounts of the retry get the ids of mounts that were there when `paxfs txn` began.
+test_a_job_is_awaited_after_other_mounts_have_gone() {
+	local i
+
+	fresh
+	mkfifo "$OUT/go" "$OUT/gone"
+	for i in {1..300}; do mount -m -t tmpfs tmpfs "$T/passing/$i"; done
+	start "$PAXFS" txn --retry 1 -- sh -c "if $FIRST; then cat \"\$OUT/gone\"; $OVERTAKE; exit; fi; $JOB"
+	trap ': 1<>"$OUT/go"' EXIT
+	until_true 60 test -e "$OUT/ran"
+	umount "$T"/passing/*
+	: >"$OUT/gone"
+	job_is_awaited
+}
+
 half_a_job() {
 	mkfifo -m 666 "$OUT/go"
 	ends 1 'killing background .*: sh .*did not finish within --wait; nothing was changed' \

@@ -51,17 +51,24 @@ int fs_view_diff(struct fs_view *v, fs_view_change_fn *fn, void *ctx);
 
 #define FS_VIEW_GROUPS_MAX 16u /* that are reported */
 
-enum fs_view_loss { /* of a file that the view has replaced by a new one */
-		    FS_VIEW_LOST_GROUP,
-		    FS_VIEW_EXPOSED,  /* the same, and the new group gets a right that others lacked
-				       */
-		    FS_VIEW_LOST_ACL, /* that the view had read; the same mode without it grants
-					 somebody more */
+/* Of a file that the view has replaced by a new one. */
+enum fs_view_loss {
+	FS_VIEW_LOST_GROUP,
+	FS_VIEW_EXPOSED, /* the same, and the new group gets a right that others lacked */
+	/* The view has read its ACL, which names somebody beyond fs_view_ids. The new file has the
+	 * same mode, but no ACL or an inherited one, and so grants somebody more. */
+	FS_VIEW_LOST_ACL,
+};
+struct fs_view_ids { /* that the view's programs can put into an ACL */
+	uint32_t uid;
+	const uint32_t *gids;
+	size_t gid_count;
 };
 typedef void fs_view_group_fn(void *ctx, uint32_t gid, uint64_t count, const char *path);
 /* Calls @fn for each group whose files have that @loss, with their number and the path of one.
  * Otherwise as fs_view_diff. */
-int fs_view_regrouped(struct fs_view *v, enum fs_view_loss loss, fs_view_group_fn *fn, void *ctx);
+int fs_view_regrouped(struct fs_view *v, enum fs_view_loss loss, const struct fs_view_ids *ids,
+		      fs_view_group_fn *fn, void *ctx);
 
 #define FS_VIEW_CONFLICTS_MAX 20u /* paths that are reported */
 

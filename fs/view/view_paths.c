@@ -274,37 +274,92 @@ struct regrouped {
 	} groups[FS_VIEW_GROUPS_MAX];
 	uint32_t count;
 	enum fs_view_loss loss;
+	const struct fs_view_ids *ids;
 };
 
-/* Does the mode @perm alone grant a right that the ACL of @ino denied? */
-static bool acl_denied_more(struct fs_view *v, fs_ino ino, uint16_t perm)
+/* False: the view has not used that ACL, or there is none. With @before, as the view has found it. */
+static bool find_acl(struct fs_view *v, fs_ino ino, const char *name, bool before, struct fs_acl *acl)
 {
 	const struct txn_entry *e;
-	struct fs_acl acl;
 	struct fs_key k;
 
-	fs__key_xattr(&k, ino, slice_str(FS_X_ACL_ACCESS));
+	fs__key_xattr(&k, ino, slice_str(name));
 	e = txn_overlay_find(v->overlay, fs__key_slice(&k));
-	if (!e || !e->base_version || fs__acl_decode(e->base, &acl) != 0)
-		return false;
-	for (const struct fs_acl_entry *x = acl.e; x < acl.e + acl.count; x++) {
-		bool named = x->tag == FS_ACL_USER || x->tag == FS_ACL_GROUP;
-		unsigned granted = x->tag == FS_ACL_GROUP_OBJ ? perm >> 3 : named ? perm : 0;
+	return e && (before ? e->base_version : e->version) &&
+	       fs__acl_decode(before ? e->base : e->value, acl) == 0;
+}
 
-		if (granted & ~x->perm & 07)
+static bool is_in_group_class(const struct fs_acl_entry *x)
+{
+	return x->tag & (FS_ACL_USER | FS_ACL_GROUP_OBJ | FS_ACL_GROUP);
+}
+
+static bool names_strangers(const struct fs_acl *acl, const struct fs_view_ids *ids)
+{
+	for (const struct fs_acl_entry *x = acl->e; x < acl->e + acl->count; x++) {
+		bool known = x->tag == FS_ACL_USER ? x->id == ids->uid : x->tag != FS_ACL_GROUP;
+
+		for (size_t i = 0; x->tag == FS_ACL_GROUP && i < ids->gid_count; i++)
+			known |= x->id == ids->gids[i];
+		if (!known)
 			return true;
 	}
 	return false;
 }
 
-static bool has_loss(struct fs_view *v, enum fs_view_loss loss, fs_ino old,
+/* What a file with @acl and the mode @perm grants to the user or group of the entry @who. */
+static unsigned rights_of(const struct fs_acl *acl, uint16_t perm, const struct fs_acl_entry *who)
+{
+	for (const struct fs_acl_entry *x = acl->e; perm & S_IRWXG && x < acl->e + acl->count; x++)
+		if (x->tag == who->tag && x->id == who->id)
+			return x->perm & perm >> 3;
+	return (who->tag == FS_ACL_GROUP_OBJ ? perm >> 3 : perm) & 07;
+}
+
+static bool grants_more(const struct fs_acl *now, const struct fs_acl *was, uint16_t perm)
+{
+	for (uint32_t i = 0; i < now->count + was->count; i++) {
+		const struct fs_acl_entry *x = i < now->count ? &now->e[i] : &was->e[i - now->count];
+
+		if (is_in_group_class(x) && rights_of(now, perm, x) & ~rights_of(was, perm, x))
+			return true;
+	}
+	return false;
+}
+
+static bool differ_only_in_mode(const struct fs_acl *a, const struct fs_acl *b)
+{
+	bool same = a->count == b->count;
+
+	for (uint32_t i = 0; same && i < a->count; i++)
+		same = a->e[i].tag == b->e[i].tag && a->e[i].id == b->e[i].id &&
+		       (!is_in_group_class(&a->e[i]) || a->e[i].perm == b->e[i].perm);
+	return same;
+}
+
+/* A program that fails to copy an ACL sets only the mode. Its new file then has no ACL, or the default
+ * ACL of its directory. */
+static bool lost_acl(struct fs_view *v, const struct fs_view_ids *ids, const struct txn_entry *name,
+		     uint16_t perm)
+{
+	struct fs_acl was, now;
+
+	if (!find_acl(v, dentry_of(name->value).ino, FS_X_ACL_ACCESS, false, &now))
+		now.count = 0;
+	else if (!find_acl(v, view__parts(name->key).number, FS_X_ACL_DEFAULT, false, &was) ||
+		 !differ_only_in_mode(&now, &was))
+		return false;
+	return find_acl(v, dentry_of(name->base).ino, FS_X_ACL_ACCESS, true, &was) &&
+	       names_strangers(&was, ids) && grants_more(&now, &was, perm);
+}
+
+static bool has_loss(struct fs_view *v, const struct regrouped *r, const struct txn_entry *name,
 		     const struct fs_inode *was, const struct fs_inode *now)
 {
-	if (loss == FS_VIEW_LOST_ACL)
-		return was->perm == now->perm && !(now->xattrs & FS_HAS_ACCESS_ACL) &&
-		       acl_denied_more(v, old, now->perm);
+	if (r->loss == FS_VIEW_LOST_ACL)
+		return was->perm == now->perm && lost_acl(v, r->ids, name, now->perm);
 	return was->gid != now->gid &&
-	       (loss == FS_VIEW_LOST_GROUP ||
+	       (r->loss == FS_VIEW_LOST_GROUP ||
 		(now->type != FS_T_SYMLINK && now->perm >> 3 & ~was->perm & 07));
 }
 
@@ -321,8 +376,7 @@ static void note_regrouped(struct fs_view *v, void *ctx, const struct txn_entry 
 	old = view__inode(v, dentry_of(e->base).ino);
 	made = view__inode(v, dentry_of(e->value).ino);
 	if (!old || !made || made->base_version || fs__inode_decode(old->base, &was) != 0 ||
-	    fs__inode_decode(made->value, &now) != 0 ||
-	    !has_loss(v, r->loss, dentry_of(e->base).ino, &was, &now))
+	    fs__inode_decode(made->value, &now) != 0 || !has_loss(v, r, e, &was, &now))
 		return;
 	while (i < r->count && r->groups[i].gid != was.gid)
 		i++;
@@ -332,9 +386,10 @@ static void note_regrouped(struct fs_view *v, void *ctx, const struct txn_entry 
 	fs__key_bytes(&r->groups[i].name, e->key);
 }
 
-int fs_view_regrouped(struct fs_view *v, enum fs_view_loss loss, fs_view_group_fn *fn, void *ctx)
+int fs_view_regrouped(struct fs_view *v, enum fs_view_loss loss, const struct fs_view_ids *ids,
+		      fs_view_group_fn *fn, void *ctx)
 {
-	struct regrouped r = {.loss = loss};
+	struct regrouped r = {.loss = loss, .ids = ids};
 	struct view_names names = {0};
 	struct buf path = BUF_INIT;
 	int err;

@@ -186,6 +186,7 @@ static int diff(struct mount_channel *c, struct mount_view *v, struct msg *m)
 
 static int regrouped(struct mount_channel *c, struct mount_view *v, struct msg *m)
 {
+	const struct fs_view_ids ids = {v->uid, (void *)v->gids.data, v->gids.len / sizeof(uint32_t)};
 	struct mount_view_use use = {0};
 	int err = 0;
 
@@ -193,20 +194,25 @@ static int regrouped(struct mount_channel *c, struct mount_view *v, struct msg *
 		return mount__view_busy(v, m);
 	mount__view_use(v, &use);
 	if (v->groups != GROUPS_MAPPED)
-		err = fs_view_regrouped(v->view, FS_VIEW_LOST_GROUP, put_group, c);
+		err = fs_view_regrouped(v->view, FS_VIEW_LOST_GROUP, &ids, put_group, c);
 	if (!err && v->groups == GROUPS_UNMAPPED)
-		err = fs_view_regrouped(v->view, FS_VIEW_EXPOSED, put_exposed, c);
+		err = fs_view_regrouped(v->view, FS_VIEW_EXPOSED, &ids, put_exposed, c);
 	if (!err && v->groups != GROUPS_UNASKED)
-		err = fs_view_regrouped(v->view, FS_VIEW_LOST_ACL, put_acl, c);
+		err = fs_view_regrouped(v->view, FS_VIEW_LOST_ACL, &ids, put_acl, c);
 	mount__view_done(v, &use);
 	return err;
 }
 
 static int map_groups(struct mount_channel *c, uint64_t id, struct msg *m)
 {
-	int err = mount__gid_map_write(c->mount, &c->who, m);
+	struct buf gids = BUF_INIT;
+	int err = mount__gid_map_write(c->mount, &c->who, &gids, m);
 	struct mount_view *v = mount__view_find(c->mount, id);
 
+	if (v && v->groups == GROUPS_UNASKED) /* only once, because `regrouped` borrows them */
+		v->gids = gids;
+	else
+		buf_release(&gids);
 	if (v && v->groups != GROUPS_UNMAPPED)
 		v->groups = err ? GROUPS_UNMAPPED : GROUPS_MAPPED;
 	return err;

@@ -12,6 +12,7 @@
 
 struct gid_map_job {
 	struct fuse_ctx who;
+	struct buf *gids;
 	bool written;
 };
 
@@ -90,21 +91,20 @@ static bool has_doubtful_group(const struct buf *groups, struct buf *text)
 
 /* With "deny", nobody in the namespace can drop a group that a file's mode excludes. But
  * setgid() would drop a primary group that is not also a supplementary one. */
-static bool make_map(int process, const struct fuse_ctx *who, struct buf *map)
+static bool make_map(int process, const struct fuse_ctx *who, struct buf *groups, struct buf *map)
 {
-	struct buf text = BUF_INIT, groups = BUF_INIT;
+	struct buf text = BUF_INIT;
 	struct proc_status s;
 	bool ok = owns_namespace(process, who->uid) &&
 		  strcmp(read_text(process, "setgroups", &text), "deny\n") == 0 &&
-		  proc_parse_status(read_text(process, "status", &text), &s, &groups) &&
-		  s.uid == who->uid && s.gid == who->gid && !has_doubtful_group(&groups, &text) &&
-		  (groups.len == 0 || lists(&groups, who->gid));
+		  proc_parse_status(read_text(process, "status", &text), &s, groups) &&
+		  s.uid == who->uid && s.gid == who->gid && !has_doubtful_group(groups, &text) &&
+		  (groups->len == 0 || lists(groups, who->gid));
 
-	buf_add(&groups, &who->gid, sizeof(uint32_t));
-	ok = ok && buf_ok(&groups);
+	buf_add(groups, &who->gid, sizeof(uint32_t));
+	ok = ok && buf_ok(groups);
 	if (ok)
-		add_ranges(map, (void *)groups.data, groups.len / sizeof(uint32_t));
-	buf_release(&groups);
+		add_ranges(map, (void *)groups->data, groups->len / sizeof(uint32_t));
 	buf_release(&text);
 	return ok && buf_ok(map);
 }
@@ -120,8 +120,8 @@ static void write_map(void *ctx)
 	int fd = process < 0 ? -1 : openat(process, "gid_map", O_WRONLY | O_CLOEXEC);
 	struct buf map = BUF_INIT;
 
-	j->written =
-		fd >= 0 && make_map(process, &j->who, &map) && write(fd, map.data, map.len) > 0;
+	j->written = fd >= 0 && make_map(process, &j->who, j->gids, &map) &&
+		     write(fd, map.data, map.len) > 0;
 	buf_release(&map);
 	if (fd >= 0)
 		close(fd);
@@ -129,12 +129,16 @@ static void write_map(void *ctx)
 		close(process);
 }
 
-int mount__gid_map_write(struct mount *mt, const struct fuse_ctx *who, struct msg *m)
+int mount__gid_map_write(struct mount *mt, const struct fuse_ctx *who, struct buf *gids,
+			 struct msg *m)
 {
-	struct gid_map_job j = {.who = *who};
+	struct gid_map_job j = {.who = *who, .gids = gids};
 
 	if (geteuid() == 0 && mt->own_proc && who->pid > 0 && who->uid != 0)
 		mount__inval_wait(mt->pools[MOUNT_POOL_PROC], write_map, &j);
-	return j.written ? 0
-			 : msg_set(m, ERR_PERM, "the mount may not map the groups of this process");
+	if (j.written)
+		return 0;
+	buf_reset(gids);
+	buf_add(gids, &who->gid, sizeof(uint32_t));
+	return msg_set(m, ERR_PERM, "the mount may not map the groups of this process");
 }

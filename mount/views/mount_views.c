@@ -280,6 +280,7 @@ static void end(struct mount_view *v, enum digest_txn outcome)
 	fs_view_free(v->view);
 	buf_release(&v->seen);
 	buf_release(&v->unnamed);
+	buf_release(&v->gids);
 	mem_free(v);
 	mount__trim_soon(mt);
 }

@@ -77,6 +77,7 @@ struct mount_view {
 	int alarm;	   /* why its holder must stop the command; or 0 */
 	uint64_t alarm_ns; /* since when */
 	enum { GROUPS_UNASKED, GROUPS_MAPPED, GROUPS_UNMAPPED } groups; /* of its command */
+	struct buf gids; /* that its command's namespace maps, each a uint32_t */
 	struct fs_view *view;
 	struct fs *fs;
 	struct mount_slot *slot;  /* NULL: none was free */
@@ -204,8 +205,10 @@ int mount__guard_error(struct mount_view *v, uint32_t opcode, int errnum);
 bool mount__guard_abort(struct mount_view *v);
 
 /* ---- mount_gid_map.c ---- */
-/* From a fiber: maps the groups of the process who->pid in its new user namespace. */
-int mount__gid_map_write(struct mount *mt, const struct fuse_ctx *who, struct msg *m);
+/* From a fiber: maps the groups of the process who->pid in its new user namespace. Fills the
+ * empty @gids with them; after a refusal, with the one that the process can map itself. */
+int mount__gid_map_write(struct mount *mt, const struct fuse_ctx *who, struct buf *gids,
+			 struct msg *m);
 
 /* ---- mount_snapshots.c ---- */
 void mount__snapshots_init(struct mount_snapshots *all);

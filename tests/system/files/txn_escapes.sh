@@ -387,6 +387,30 @@ test_a_lost_acl_opens_no_file() {
 	getfacl -n mine | grep group:4020:r--
 }
 
+test_an_inherited_acl_opens_no_file() {
+	fresh
+	team_files 660 private alike
+	setfacl -m u:8:rw private
+	setfacl -m u:7:rw alike
+	setfacl -m d:u:7:rw,d:g::rw .
+	as_member
+	ends 1 'private would lose the ACL' txn -q -- sed -i s/0/1/ private
+	txn -- sed -i s/0/1/ alike
+	sh_txn 'getfacl -n private >/dev/null; echo 1 >new; chmod 660 new; setfacl --set u::rw,g::-,g:4020:rw,o::- new
+		mv new private'
+	is "$(cat private alike | xargs)" '1 1'
+}
+
+# The command could copy this ACL, so the namespace is not why tar drops it.
+test_an_acl_of_own_groups_may_go() {
+	fresh
+	team_files 664 a
+	tar cf "$OUT/a.tar" a
+	setfacl -m g::r,g:4020:rw a
+	as_member
+	ends 0 '^$' sh_txn 'getfacl -n a; tar xpf "$OUT/a.tar"'
+}
+
 # A request of its own, from a user namespace that `paxfs txn` has not prepared.
 test_only_the_callers_groups_are_mapped() {
 	local ask='. "$0"; channel "$MNT"; view_begin; request groups "$ID" || echo refused; cat /proc/$$/gid_map'

@@ -257,7 +257,7 @@ static int add_known(struct fs_op *op, struct fs_change *c)
 		fs__if_inode_exists(op, c->ino);
 		return 0;
 	}
-	c->killed = without_suid(c->known.perm);
+	c->killed = c->known.type == FS_T_DIR ? c->known.perm : without_suid(c->known.perm);
 	if (keeps_permissions(c)) {
 		fs__if_inode_u64(op, c->ino, FS_F_PERM, c->known.perm);
 		fs__if_inode_u64(op, c->ino, FS_F_UID, c->known.uid);

@@ -104,6 +104,15 @@ test_confined_mounts() {
 	mount_at "$OTHER" "keyfile=$T/tools.key"
 	privileged "$OTHER"
 }
+test_a_change_of_owner_removes_hidden_bits() {
+	mkdir -m 2775 "$OWN/given"
+	install -m 6755 -o 7 /dev/null "$OWN/given/owner"
+	install -m 6755 -o 7 /dev/null "$OWN/given/group"
+	chown 0 "$A/shop/given/owner"
+	chgrp 5 "$A/shop/given/group" "$A/shop/given"
+	[ "$(stat -c %a "$OWN/given"{,/owner,/group} | xargs)" = '2775 755 755' ]
+	rm -r "$OWN/given"
+}
 test_a_grant_counts_at_once_and_for_ever() {
 	at a volume create /late
 	plant "$A/late"

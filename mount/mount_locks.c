@@ -179,11 +179,11 @@ void mount__shut_out(void *mount, fs_ino ino, uint64_t session)
 
 	busy_path(&mt->calls->busy, ino, NULL, path);
 	if (session == 0)
-		log_error(
-			"a wait for a lock of " LOG_NAME
-			" fails: the file is shared memory, and the mount that used it may have "
-			"ended without writing it back. Start the program again, so that it recovers",
-			path);
+		log_error("a wait for a lock of " LOG_NAME
+			  " fails: the file is shared memory, and the mount that used it may have "
+			  "ended without writing it back. Start the program again, so that it "
+			  "recovers",
+			  path);
 	else
 		log_warn("locks of " LOG_NAME
 			 " wait or fail: the file is shared memory, and the mount "

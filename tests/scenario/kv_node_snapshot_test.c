@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "cell/cell_internal.h"
+#include "base/u64.h"
 #include "kv/engine/engine_internal.h"
 #include "kv/node/node_internal.h"
 #include "kv/node/transfer/snapshot_wire.h"
@@ -543,7 +544,10 @@ static bool reports_excess(struct kvf *k, void *group)
 
 static void unfit_story(struct kvf *k)
 {
+	uint64_t *until_ns;
+
 	idle_story(k);
+	until_ns = &here->list[1]->transfer.excess_until_ns;
 	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
 	move_to(k, 1, 2);
 	CHECK_TRUE(kvf_wait(k, has_left, here->list[1]));
@@ -551,7 +555,7 @@ static void unfit_story(struct kvf *k)
 	move_to(k, 1, 3);
 	CHECK_TRUE(kvf_wait(k, reports_excess, here->list[1]));
 	chunk_fills_disk = false;
-	here->list[1]->transfer.excess_until_ns -= 600 * NS_PER_S;
+	*until_ns -= u64_min(*until_ns, 600 * NS_PER_S); /* the machine may be younger than that */
 	CHECK_FALSE(reports_excess(k, here->list[1]));
 }
 

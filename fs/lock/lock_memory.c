@@ -5,9 +5,8 @@
 
 uint64_t lock__exemption(const struct fs *fs)
 {
-	if (fs->o.reader)
-		return LOCK_TICKET_READER;
-	return fs->o.shared_maps ? LOCK_TICKET_OPTION : 0;
+	return (fs->o.reader ? LOCK_TICKET_READER : 0) |
+	       (fs->o.shared_maps ? LOCK_TICKET_OPTION : 0);
 }
 
 /* A view has its own locks and its own pages. */

@@ -92,7 +92,7 @@ test_sqlite_waits_for_a_reader() {
 	wait $!
 	sqlite3 "$V/db" 'delete from t'
 }
-test_its_locks_are_exempt_from_the_rule_for_shared_memory() {
+test_it_shuts_nobody_out_of_shared_memory() {
 	local keep='.filectrl persist_wal 1'
 	mount_at "$T/view" writer
 	sqlite3 "$V/wal" "$keep" 'pragma journal_mode=wal; create table t(x)'
@@ -102,9 +102,10 @@ test_its_locks_are_exempt_from_the_rule_for_shared_memory() {
 	until_true 10 grep -q stored "$T/rows"
 	never flock -sn "$T/view/site/wal-shm" true
 	exec 7<"$MNT2/wal-shm"
-	flock -sn 7
+	never flock -sn 7
 	exec 8>&-
 	wait $!
+	flock -sw 10 7
 	sqlite3 "$T/view/site/wal" "$keep" 'insert into t values (2)'
 	never flock -n "$V/wal-shm" true
 	umount "$T/view"

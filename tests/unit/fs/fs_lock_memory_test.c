@@ -134,6 +134,28 @@ LOCK_CASE(an_exempt_mount_takes_no_part)
 	close_all(n, f);
 }
 
+LOCK_CASE(a_reader_is_shut_out_but_makes_no_home)
+{
+	struct fsx_mount *n = other(m);
+	struct fsx_mount *reader = fsx_mount_with(m->x, &(struct fs_options){.reader = true});
+	fs_ino f = fsc_file(m, ROOT, "f", "");
+	struct waiting w;
+
+	open_as_lmdb(m, f);
+	CHECK_ERR(set(reader, f, posix(1, SH, 0, 0)), ERR_WOULD_BLOCK);
+	CHECK_INT_EQ(in_the_way(reader, f, posix(1, SH, 0, 0)).mode, EX);
+	start(&w, reader, f, posix(1, SH, 0, 0));
+	pass(500 * NS_PER_MS);
+	close_all(m, f);
+	expect_done(&w, 0);
+	CHECK_OK(set(n, f, posix(1, EX, 5, 5)));
+	CHECK_ERR(set(reader, f, posix(1, SH, 9, 9)), ERR_WOULD_BLOCK);
+	reader->fs->o.shared_maps = true;
+	CHECK_OK(set(reader, f, posix(1, SH, 9, 9)));
+	close_all(reader, f);
+	close_all(n, f);
+}
+
 LOCK_CASE(after_the_death_of_the_home_a_waiter_fails)
 {
 	struct fsx_mount *home = other(m), *n = listener(m);
@@ -211,6 +233,7 @@ static const struct check_test tests[] = {
 	BOTH(waiters_that_are_shut_out_hold_up_nobody),
 	BOTH(a_cycle_through_the_rule_is_a_deadlock),
 	BOTH(an_exempt_mount_takes_no_part),
+	BOTH(a_reader_is_shut_out_but_makes_no_home),
 	BOTH(after_the_death_of_the_home_a_waiter_fails),
 	BOTH(the_evidence_ends_with_the_exclusive_ranges),
 	BOTH(a_waiter_inherits_no_evidence),

@@ -101,6 +101,9 @@ int fs__hold_found(struct fs *fs, struct fs_node *n)
 
 	if (hold__is_kept(n) || (on_list(&fs->holds->fresh, n->ino) && fs__orphan_is_open(fs, n->ino)))
 		return 0;
+	/* A reader may not hold it anew. But its lookup counts, so the batch will get an H. */
+	if (fs->o.reader && n->found_until_ns && hold__may_be_kept(fs, n->ino))
+		return 0;
 	err = hold__turn_take(fs);
 	if (err)
 		return err;

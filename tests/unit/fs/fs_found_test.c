@@ -87,6 +87,31 @@ FSC_CASE(an_observer_follows_a_replaced_symlink)
 	CHECK_ERR(fs_getattr(observer->fs, file, &a), ERR_STALE);
 }
 
+/* The file is an orphan already, but no batch has named it yet. */
+FSC_CASE(a_reader_opens_a_file_that_was_just_replaced)
+{
+	struct fs_options o = {.keep_found = true, .reader = true};
+	struct fsx_mount *reader = fsx_mount_with(m->x, &o);
+	struct buf b = BUF_INIT;
+	struct fs_file *f;
+	fs_ino file;
+
+	replace_all(m);
+	file = fsc_ino(reader, ROOT, "file");
+	replace_all(m);
+	CHECK_U64_EQ(fsc_attr(reader, file).nlink, 0);
+	CHECK_OK(fs_file_open(reader->fs, file, FS_O_READ | FS_O_FOUND, &f));
+	fsc_idle(reader);
+	CHECK_OK(fs_read(f, 0, 10, &b));
+	CHECK_SLICE_EQ(buf_slice(&b), slice_str("text"));
+	fs_file_close(f);
+	buf_release(&b);
+	fsc_idle(reader);
+	CHECK_OK(hold__let_go(m->fs, &(struct hold_list){.v = &file, .count = 1},
+			      reader->b.session)); /* as the janitor */
+	expect_deleted(m, file);
+}
+
 static int (*prompt_exec)(struct txn_executor *ex, const struct txn_mini *m, struct txn_result *r);
 static struct fsx_mount *overtaker;
 
@@ -137,6 +162,7 @@ FSC_CASE(an_unmount_leaves_no_orphan)
 static const struct check_test tests[] = {
 	CHECK_TEST(replaced_inodes_stay_for_a_moment),
 	CHECK_TEST(an_observer_follows_a_replaced_symlink),
+	CHECK_TEST(a_reader_opens_a_file_that_was_just_replaced),
 	CHECK_TEST(a_lookup_that_was_overtaken_looks_again),
 	CHECK_TEST(the_number_of_kept_inodes_is_limited),
 	CHECK_TEST(an_unmount_leaves_no_orphan),

@@ -85,6 +85,37 @@ static void it_drops_only_the_locks_of_ended_sessions(void)
 	CHECK_FALSE(inner_has(trusted, fs__key_slice(&locks)));
 }
 
+static bool claims(struct txn_claim *claim)
+{
+	struct txn_executor *x = kv_client_executor(trusted);
+
+	return x->claim(x, claim) == 0;
+}
+
+static void release(const struct txn_claim *claim)
+{
+	struct txn_executor *x = kv_client_executor(trusted);
+
+	CHECK_OK(x->release(x, claim));
+}
+
+/* The node asks meta about each new session, and must not first wait for the claimed record. */
+static void a_waiting_drop_holds_up_no_other_session(void)
+{
+	struct txn_claim claim = {.place = 5};
+	struct kv_client *other;
+	struct fs_key mount;
+
+	AWAIT(claims(&claim));
+	CHECK_ERR(drop_lock(kv_client_id(trusted), BUSY_NS), ERR_TIMEOUT);
+	other = inner_client(guest.transport);
+	fs__key_mount(&mount, kv_client_id(other));
+	txn_delete(&m, fs__key_slice(&mount));
+	CHECK_OK(send_within(other, NS_PER_S));
+	kv_client_close(other);
+	release(&claim);
+}
+
 /* ---- holds ---- */
 
 static int hold(fs_ino first, uint32_t count)
@@ -199,6 +230,7 @@ static void story(struct kvf *k)
 		kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_READER_HOLDS}));
 
 	it_drops_only_the_locks_of_ended_sessions();
+	a_waiting_drop_holds_up_no_other_session();
 	holds_need_a_mount();
 	join();
 	holds_have_a_cap();

@@ -48,7 +48,7 @@ struct node_closing { /* meta has applied the CLOSE of this session */
 };
 
 struct node_sessions {
-	struct node_chore inquirer, burier, keeper, closer, janitor, auditor;
+	struct node_chore inquirer, burier, keeper, closer, janitor, auditor, coroner;
 	struct kv_snap_keeper snapshots; /* the keeper's, while it runs */
 	uint64_t issued; /* meta's count is at least this */
 	uint64_t counter; /* and so is its counter of inode numbers */

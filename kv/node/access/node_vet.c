@@ -55,21 +55,9 @@ static struct node_conn *next_asker(struct kv_node *n, uint64_t after)
 	struct node_conn *conn = conn_of(n, after);
 
 	conn = conn ? conn->hh.next : n->conns;
-	while (conn && !conn->inquiry.open && conn->inquest.state != INQUEST_OPEN)
+	while (conn && !conn->inquiry.open)
 		conn = conn->hh.next;
 	return conn;
-}
-
-/* A failure counts as no proof: the file's group may be down, and others wait behind this one. */
-static void answer_inquest(struct kv_node *n, struct kv_client *c, struct node_conn *conn)
-{
-	struct node_inquest q = conn->inquest;
-	uint64_t id = conn->id;
-
-	(void)kv__holder_ask_end(n, c, &q);
-	conn = conn_of(n, id);
-	if (conn)
-		conn->inquest = q;
 }
 
 static void answer_round(struct kv_node *n, struct kv_client *c)
@@ -82,10 +70,6 @@ static void answer_round(struct kv_node *n, struct kv_client *c)
 		bool alive = true;
 
 		at = conn->id;
-		if (!q.open) {
-			answer_inquest(n, c, conn);
-			continue;
-		}
 		if (kv__ask_meta(n, c, q.id, q.needs_record ? &alive : NULL) != 0)
 			return;
 		q.open = false;
@@ -119,6 +103,37 @@ static int inquire(struct kv_node *n, struct node_inquiry *q, uint64_t id, bool 
 		*q = (struct node_inquiry){.id = id, .needs_record = needs_record, .open = true};
 	kv__chore_start(n, &n->sessions.inquirer, answer_all);
 	return ERR_BUSY;
+}
+
+/* ---- questions about the locks of ended sessions ---- */
+
+static struct node_conn *next_inquest(struct kv_node *n, uint64_t after)
+{
+	struct node_conn *conn = conn_of(n, after);
+
+	conn = conn ? conn->hh.next : n->conns;
+	while (conn && conn->inquest.state != INQUEST_OPEN)
+		conn = conn->hh.next;
+	return conn;
+}
+
+/* In a fiber of its own: a lock record may be claimed, or its group down, and no renewal must wait
+ * for that. A failure counts as no proof. */
+static void answer_inquests(struct kv_node *n, struct kv_client *c)
+{
+	struct node_conn *conn;
+
+	do {
+		for (uint64_t at = 0; (conn = next_inquest(n, at)) != NULL;) {
+			struct node_inquest q = conn->inquest;
+
+			at = conn->id;
+			(void)kv__holder_ask_end(n, c, &q);
+			conn = conn_of(n, at);
+			if (conn)
+				conn->inquest = q;
+		}
+	} while (!n->stopping && fiber_sleep(ROUND_NS) == 0 && next_inquest(n, 0));
 }
 
 /* ---- calls ---- */
@@ -187,7 +202,7 @@ static int check_holder(struct kv_node *n, struct node_conn *conn, struct kv_war
 	if (t->ended)
 		err = kv__holder_has_ended(&conn->inquest, t->ended, t->ended_in);
 	if (err == ERR_BUSY) {
-		kv__chore_start(n, &n->sessions.inquirer, answer_all);
+		kv__chore_start(n, &n->sessions.coroner, answer_inquests);
 		return err;
 	}
 	if (!err && !kv__holder_charge(n, conn->identity.pass, w))

@@ -196,6 +196,15 @@ static int take_holds(struct fs *fs, struct holder *h, bool is_timely)
 	return h->released.count > 0 ? hold__take_from(fs, &h->released, h->session) : 0;
 }
 
+/* A faulty reader can make each round long, and must not gain time to lag by that. */
+static void count_long_round(struct hold_patrol *p, uint64_t ns)
+{
+	uint64_t head = head_before(p, 1);
+
+	for (uint64_t more = u64_min(ns / HOLD_PATROL_NS, HOLD_PATROL_LAG); more > 0; more--)
+		p->heads[p->rounds++ % HOLD_PATROL_LAG] = head;
+}
+
 /* A reader has its M before its first H, so the H are read first. The next round finds what an
  * error has left. */
 void hold__patrol(struct fs *fs)
@@ -203,10 +212,12 @@ void hold__patrol(struct fs *fs)
 	struct round r = {.fs = fs};
 	struct hold_list timely = {};
 	struct holder *h, *next;
+	uint64_t begin_ns;
 	int err = hold__scan(fs, FS_KIND_HOLD, NULL, false, note_hold, &r);
 
 	if (!err)
 		err = push_laggards(fs, &timely);
+	begin_ns = env_mono_ns(fs->b.env);
 	HASH_ITER(hh, r.holders, h, next) {
 		if (!err)
 			(void)take_holds(fs, h, hold__has(&timely, h->session));
@@ -215,6 +226,7 @@ void hold__patrol(struct fs *fs)
 		hold__release(&h->released);
 		mem_free(h);
 	}
+	count_long_round(fs->holds->patrol, env_mono_ns(fs->b.env) - begin_ns);
 	hold__release(&timely);
 }
 

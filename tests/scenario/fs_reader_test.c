@@ -165,7 +165,7 @@ static void holds_have_a_cap(void)
 	struct fs_key k;
 
 	for (fs_ino ino = 1000; ino < beyond; ino += KV_READER_NEW_HOLDS_MAX)
-		CHECK_OK(hold(ino, KV_READER_NEW_HOLDS_MAX));
+		AWAIT(hold(ino, KV_READER_NEW_HOLDS_MAX) == 0); /* an audit forgets earlier ones */
 	for (until_ns = now_ns() + 2 * KV_READER_SETTLED_NS;
 	     now_ns() < until_ns;) { /* an audit passes */
 		CHECK_ERR(hold(beyond, 1), ERR_TOO_BIG);
@@ -177,6 +177,39 @@ static void holds_have_a_cap(void)
 	AWAIT(hold(beyond, 1) == 0);
 	CHECK_TRUE(!is_held(1000) && is_held(1001));
 	CHECK_ERR(hold(beyond + 1, 1), ERR_TOO_BIG);
+}
+
+static bool has_cursor(uint64_t cursor)
+{
+	struct fs_key mount;
+
+	fs__key_mount(&mount, kv_client_id(reader));
+	txn_if_field_u64(&m, fs__key_slice(&mount), FS_F_CURSOR, cursor);
+	return send_as(trusted) == 0;
+}
+
+/* A reader can make each round long, with holds that the janitor must delete. */
+static void a_slow_round_counts_for_the_lag(void)
+{
+	constexpr uint64_t lag_ns = HOLD_PATROL_LAG * HOLD_PATROL_NS;
+	const fs_ino ino = fs__number(5, 7);
+	struct txn_claim claim = {.place = 5};
+	uint64_t begin_ns;
+	struct fs_key k;
+
+	AWAIT(claims(&claim));
+	fs__key_queue(&k);
+	txn_set_u64(&m, fs__key_slice(&k), FS_F_HEAD, 1);
+	CHECK_OK(send_as(trusted));
+	begin_ns = now_ns();
+	CHECK_OK(fiber_sleep(BUSY_NS));
+	fs__key_hold(&k, ino, kv_client_id(reader));
+	txn_put(&m, fs__key_slice(&k), slice_of(&(uint64_t){FS_HOLD_RELEASED}, FS_HOLD_SIZE));
+	CHECK_OK(send_as(reader));
+	CHECK_OK(fiber_sleep(lag_ns * 3 / 4));
+	release(&claim);
+	AWAIT(has_cursor(1));
+	CHECK_TRUE(now_ns() < begin_ns + lag_ns * 3 / 2);
 }
 
 static void a_revocation_frees_all(void)
@@ -233,6 +266,7 @@ static void story(struct kvf *k)
 	a_waiting_drop_holds_up_no_other_session();
 	holds_need_a_mount();
 	join();
+	a_slow_round_counts_for_the_lag();
 	holds_have_a_cap();
 	a_revocation_frees_all();
 	kv_client_close(reader);

@@ -51,7 +51,8 @@ int kv__passes_date(struct kv_node *n, struct kv_access *next, uint32_t lifetime
 		/* Older mounts, backups and repairs trust every record, and level 8 shuts them out. */
 		if (p->tenancy.writes && !kv__has(n, KV_FEATURE_WRITERS))
 			return msg_set(m, ERR_CONDITION, KV_ADVICE_WRITERS);
-		if (p->mirror && next->adopted_count > KV_ADOPTED_MAX - 2 * KV_PASSES_MAX)
+		if ((p->mirror || p->withholds) &&
+		    next->adopted_count > KV_ADOPTED_MAX - 2 * KV_PASSES_MAX)
 			return msg_set(m, ERR_CONDITION, "the store was closed with too many mounts");
 		if (!lacks_date(n, p))
 			continue;

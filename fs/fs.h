@@ -196,7 +196,8 @@ struct fs_attr {
 	int64_t atime_ns, mtime_ns, ctime_ns, btime_ns; /* since 1970; before it: negative */
 	uint64_t data_id, data_version;
 	fs_ino parent; /* of a directory */
-	bool has_acl;  /* the mode does not tell all rights */
+	/* The mode does not tell all rights. A bool would leave padding, and mounts compare bytes. */
+	uint64_t has_acl;
 };
 
 /* Times reach from 1677-09-21 to 2262-04-11; beyond that they are the first, or the last, whole

@@ -132,7 +132,7 @@ struct salvage {
 	struct tsm_loss loss;
 	struct paxos_entry *restored; /* until the start, which knows the end of the log */
 	uint32_t count;
-	[[gnu::counted_by(count)]] uint32_t offsets[];
+	uint32_t offsets[] __attribute__((counted_by(count)));
 };
 
 void kv_replica_salvage(struct kv_replica *r, const struct wal_record *rec, const uint32_t *offsets,

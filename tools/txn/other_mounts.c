@@ -43,7 +43,7 @@ static enum kinship ask(const struct mount_table *t, const struct mount_row *r, 
 		return guess(t, r, EOPNOTSUPP);
 	if (child_start(&c) == 0) {
 		if (!mount_tree_of(r->place, &tree))
-			_exit(guess(t, r, errno));
+			_exit((int)guess(t, r, errno));
 		_exit(tree.live && strcmp(tree.cluster, cluster) == 0 ? KIN_LIVE : KIN_NONE);
 	}
 	answer = c.pid > 0 ? child_wait(&c) : -1;

@@ -6,8 +6,10 @@
 static void *work(void *arg)
 {
 	char **argv = arg;
+	int fifo = open(argv[1], O_RDONLY);
+	int file = fifo < 0 ? -1 : creat(argv[2], 0644);
 
-	exit(open(argv[1], O_RDONLY) < 0 || creat(argv[2], 0644) < 0);
+	exit(file < 0);
 }
 
 int main(int argc, char **argv)

@@ -137,7 +137,8 @@ LOCK_CASE(an_exempt_mount_takes_no_part)
 LOCK_CASE(a_reader_is_shut_out_but_makes_no_home)
 {
 	struct fsx_mount *n = other(m);
-	struct fsx_mount *reader = fsx_mount_with(m->x, &(struct fs_options){.reader = true});
+	const struct fs_options o = {.reader = true};
+	struct fsx_mount *reader = fsx_mount_with(m->x, &o);
 	fs_ino f = fsc_file(m, ROOT, "f", "");
 	struct waiting w;
 

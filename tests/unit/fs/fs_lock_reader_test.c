@@ -17,7 +17,8 @@ static int capped_exec(struct txn_executor *ex, const struct txn_mini *m, struct
 
 FSC_CASE(a_record_that_was_full_refuses_no_lock)
 {
-	struct fsx_mount *reader = fsx_mount_with(m->x, &(struct fs_options){.reader = true});
+	const struct fs_options o = {.reader = true};
+	struct fsx_mount *reader = fsx_mount_with(m->x, &o);
 	fs_ino f = fsc_file(m, ROOT, "f", "");
 
 	plain_exec = reader->executor.exec;

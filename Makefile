@@ -211,7 +211,7 @@ test-full: ## The same with sanitizers, mutants, models and all system tests (as
 	@$(GIVE_BACK) $(RUN_ALL) full
 
 # Each takes about 10 s or more, mostly to start real nodes and engines.
-LONG := kv_start_nth fs_listing $(addprefix kv_engine_,scans full nth patch disk many tombstones) \
+LONG := kv_start_nth fs_listing fs_reader kv_watch_share $(addprefix kv_engine_,scans full nth patch disk many tombstones) \
 	$(addprefix kv_node_,repair snapshot patch keys identity members rescue_shards births door large clients claims)
 QUICK_BIN := $(filter-out $(foreach t,$(LONG),%/$(t)_test),$(TEST_BIN))
 test-unit: $(TEST_BIN) ## Run the unit, paper and scenario tests

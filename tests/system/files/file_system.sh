@@ -72,7 +72,7 @@ test_start() {
 }
 test_a_new_store_has_version_3() {
 	endpoints
-	version_is 8 3
+	version_is "$NEW_STORE_LEVEL" 3
 	exits 0 "level $NEW_STORE_LEVEL is in force; there is no newer level" px upgrade
 	exits 0 'has version 3' px upgrade --file-system
 	mkdir "$MNT/small"

@@ -59,8 +59,10 @@ test_a_full_node_of_a_closed_store() {
 	cmp "$MNT/large" "$MNT2/large"
 	end_watchers
 }
+idlers_are_gone() { ! ss -Htnp state established | grep "pid=$(pid_of idlers),"; }
 test_a_full_node_of_an_open_store() {
 	crowded init
+	until_true 30 idlers_are_gone # a new membership would give them the watchers' places
 	end_watchers
 	is_mounted "$MNT2"
 	cmp "$MNT/large" "$MNT2/large"

@@ -63,6 +63,7 @@ FSC_CASE(changes_appear_with_one_write)
 	CHECK_U64_EQ(after.ino, made);
 	CHECK_INT_EQ(after.mtime_ns, shown.mtime_ns);
 	CHECK_TRUE(after.ctime_ns > shown.ctime_ns);
+	CHECK_INT_EQ(after.btime_ns, after.ctime_ns);
 	CHECK_INT_EQ(fsc_attr(m, old).ctime_ns, after.ctime_ns);
 	CHECK_TRUE(fsc_attr(m, b).mtime_ns > shown.mtime_ns);
 	fsc_contents(m, old, "2");

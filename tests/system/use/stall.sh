@@ -122,7 +122,11 @@ test_all_commands_outlast_a_stall() {
 	for i in 1 2 3; do freeze "$(pid_of "n$i")"; done
 	for i in "${!lines[@]}"; do
 		read -ra words <<<"${lines[i]}"
-		px "${words[@]}" --timeout 100s <token >"out.$i" 2>&1 3>&- &
+		case ${words[0]} in
+		mput) words=(mput --timeout 100s "${words[@]:1}") ;; # its options go before the items
+		*) words+=(--timeout 100s) ;;
+		esac
+		px "${words[@]}" <token >"out.$i" 2>&1 3>&- &
 		pids+=($!)
 	done
 	ends_within 8 3 'no node answers' status

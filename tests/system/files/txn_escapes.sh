@@ -91,7 +91,7 @@ test_commands_refuse_to_bypass() {
 	mkdir "$T/third"
 	echo 1 >n
 	cd /
-	for words in "put /$NAME/n 2" "del /$NAME/n" "mput /$NAME/n 2" "cas /$NAME/n 2 --expect 1" "swap /$NAME/n /x" \
+	for words in "put /$NAME/n 2" "del /$NAME/n" "mput /$NAME/n=2" "cas /$NAME/n 2 --expect 1" "swap /$NAME/n /x" \
 		"get /$NAME/n" "mget /$NAME/n" "ls /$NAME" "restore $OUT/archive --into /$NAME/new" "backup $OUT/second" \
 		"snapshot restore before /$NAME" 'snapshot diff before' 'snapshot rm before' 'snapshot create x' \
 		"volume create /$NAME/v" "mount $EP $T/third"; do

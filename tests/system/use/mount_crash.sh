@@ -100,6 +100,10 @@ test_the_successor_takes_leases() {
 	[ "$(<"$M/leased")" = newer ]
 }
 
+has_one_session() {
+	"$PAXFS" clients -o json --endpoints "$(store_endpoints)" |
+		jq -e --arg at ":$MNT2" 'map(select(.name | endswith($at))) | length == 1'
+}
 test_locked_files_are_fenced() {
 	begin
 	player_start
@@ -111,6 +115,7 @@ test_locked_files_are_fenced() {
 	hear ok lock a w
 	hear ok flock c x
 	crash
+	! confined || until_true 2 has_one_session # a node deletes the record of a tenant's session
 	flock -w 2 "$MNT/flock" true
 	for key in a a b c; do
 		hear EIO write $key 0 late

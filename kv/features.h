@@ -8,6 +8,7 @@
 #include "base/msg.h"
 
 #define KV_LEVEL	  9u /* the highest that this program speaks */
+#define KV_LEVEL_FLOOR	  8u /* a node raises an older store to this level when it starts */
 #define KV_LEVEL_FINISHED 7u /* the highest that keeps clients of 0.6 or older working */
 
 /* Whose level decides. An upgrade raises them in this order. */

@@ -19,6 +19,7 @@ struct datadir {
 	int fd, lock_fd;
 	uint32_t node;	     /* id; 0: it waits for one */
 	uint32_t level;	     /* that a program must speak to open it */
+	bool is_new_store;   /* `init` has yet to raise its level, so a start must not */
 	bool closed;	     /* it belongs to a closed store */
 	uint64_t birth;	     /* random, made with the directory: tells a blank one from the old one */
 	uint64_t created_ns; /* wall clock */

@@ -18,6 +18,7 @@ int datadir__identity_read_file(struct datadir *d, const char *name, uint32_t no
 {
 	struct buf b = BUF_INIT;
 	struct dec dec;
+	bool has_level;
 	int err = datadir_read(d, name, &b, m);
 
 	if (!err) {
@@ -25,7 +26,9 @@ int datadir__identity_read_file(struct datadir *d, const char *name, uint32_t no
 		d->node = (uint32_t)dec_u64_max(&dec, NODES_MAX - 1);
 		d->birth = dec_u64(&dec);
 		d->created_ns = dec_u64(&dec);
-		d->level = dec_rest(&dec).len > 0 ? dec_u32(&dec) : 1;
+		has_level = dec_rest(&dec).len > 0; /* releases up to 0.7.0 omit level 1 */
+		d->level = has_level ? dec_u32(&dec) : 1;
+		d->is_new_store = has_level && d->level == 1;
 		d->closed = dec_rest(&dec).len > 0 && dec_bool(&dec);
 		if (d->level > KV_LEVEL)
 			err = msg_set(m, ERR_UNSUPPORTED, "%s needs a newer paxfs, of level %u", d->path,
@@ -53,8 +56,7 @@ int datadir_identity_update(struct datadir *d, uint32_t node, uint32_t level, st
 	enc_u64(&b, node);
 	enc_u64(&b, d->birth);
 	enc_u64(&b, d->created_ns);
-	if (level > 1 || d->closed)
-		enc_u64(&b, level);
+	enc_u64(&b, level);
 	if (d->closed)
 		enc_bool(&b, true);
 	if (buf_ok(&b))
@@ -66,6 +68,7 @@ int datadir_identity_update(struct datadir *d, uint32_t node, uint32_t level, st
 		return err;
 	d->node = node;
 	d->level = level;
+	d->is_new_store = level == 1;
 	return 0;
 }
 
@@ -94,6 +97,6 @@ int datadir__identity_write(struct datadir *d, uint32_t node, uint64_t birth, ui
 	d->created_ns = wall_ns;
 	d->created = true;
 	if (node == DATADIR_NODE_LATER)
-		return datadir_identity_update(d, 0, KV_LEVEL_ROSTER, m);
+		return datadir_identity_update(d, 0, KV_LEVEL_FLOOR, m);
 	return datadir_identity_update(d, node, 1, m);
 }

@@ -13,7 +13,7 @@ int datadir__identity_read_file(struct datadir *d, const char *name, uint32_t no
 int datadir__identity_write(struct datadir *d, uint32_t node, uint64_t birth, uint64_t wall_ns,
 			    struct msg *m);
 
-/* Gives it an id, or marks it: programs of level 1 refuse a file that names a level. */
+/* Gives it an id, or marks it: programs below @level then refuse it. */
 int datadir_identity_update(struct datadir *d, uint32_t node, uint32_t level, struct msg *m);
 
 /* Marks it as closed, for good. Programs without access control refuse that file too. */

@@ -29,6 +29,7 @@ bool kv__space_fits(struct node_group *g, bool learner, bool begins, uint64_t by
 /* On the apply thread, before an entry of another leader: waits while a full disk frees space. */
 void kv__space_await(struct kv_node *n);
 bool kv__space_for_log(void *ctx, uint64_t bytes); /* of struct wal_config */
+bool kv__dir_borrow(struct kv_node *n, size_t bytes); /* space for a small file, from the reserve */
 /* datadir_write, at the reserve's expense if the disk is full. Any thread. */
 int kv__dir_write(struct kv_node *n, const char *name, struct slice payload, struct msg *m);
 

@@ -302,8 +302,11 @@ uint64_t kv_steward_tick(struct kv_steward *s, uint64_t now_ns)
 
 /* ---- requests ---- */
 
-static int refuse_level_1(struct msg *m)
+static int refuse_level_1(const struct kv_steward *s, struct msg *m)
 {
+	if (s->cfg.roster->version != KV_ROSTER_BORN)
+		return msg_set(m, ERR_BUSY,
+			       "the store has not left level 1 yet: each group needs a majority");
 	return msg_set(m, ERR_CONDITION,
 		       "a store at level 1 cannot change: first run `paxfs upgrade --finish`");
 }
@@ -316,7 +319,7 @@ int kv_steward_amend(struct kv_steward *s, kv_amend_fn *amend, void *ctx, struct
 	if (is_writing(s))
 		return msg_set(m, ERR_BUSY, "the leader of group 0 is busy: try again");
 	if (s->cfg.roster->level == 1)
-		return refuse_level_1(m);
+		return refuse_level_1(s, m);
 	kv_roster_copy(&next, s->cfg.roster);
 	err = amend(ctx, &next, m);
 	if (!err)
@@ -382,7 +385,7 @@ int kv_steward_steer(struct kv_steward *s, const struct kv_steer *q, uint64_t no
 	int err;
 
 	if (q->op != KV_STEER_FINISH && s->cfg.roster->level == 1)
-		return refuse_level_1(m);
+		return refuse_level_1(s, m);
 	if (q->op == KV_STEER_SWITCHED || q->op == KV_STEER_ENDED) {
 		struct kv_steer copy = *q;
 

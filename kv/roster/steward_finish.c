@@ -112,18 +112,6 @@ bool steward__lags(const struct kv_steward *s, uint32_t group)
 	return leader && s->survey.of[leader]->groups[group].level < s->survey.of[leader]->mark;
 }
 
-static bool all_are_marked(const struct kv_steward *s)
-{
-	for (uint32_t i = 0; i < s->cfg.roster->node_count; i++) {
-		uint32_t id = s->cfg.roster->nodes[i].id;
-		const struct kv_report *r = s->survey.of[id];
-
-		if (r ? r->roster_version < KV_ROSTER_MARKED : !s->nodes[id].passed_over)
-			return false;
-	}
-	return check_majorities(s, NULL) == 0;
-}
-
 void steward__finish(struct kv_steward *s, struct kv_roster *next)
 {
 	uint32_t logged = 0;
@@ -132,7 +120,7 @@ void steward__finish(struct kv_steward *s, struct kv_roster *next)
 		return;
 	for (uint32_t group = 0; group < next->group_count; group++)
 		logged += steward__newest(s, group) != NULL;
-	if (logged == 0 && !all_are_marked(s)) /* else an earlier steward has seen that they are */
+	if (logged == 0 && check_majorities(s, NULL) != 0) /* only marked nodes report */
 		return;
 	if (steward__newest(s, 0)) {
 		next->level = KV_LEVEL_ROSTER;

@@ -51,13 +51,13 @@ bool kv__keys_mark(struct kv_node *n)
 
 /* ---- the file `key` ---- */
 
-static int read_keys(struct kv_node *n, struct msg *m)
+static int read_keys(const struct kv_node *n, struct kv_keyfile *keys, struct msg *m)
 {
 	char text[KV_KEYFILE_SIZE];
 	size_t len = sizeof(text);
 	int err = datadir_read_secret(&n->dir, DATADIR_KEY, text, &len, m);
 
-	if (!err && (kv_keyfile_parse(slice_of(text, len), &n->gate.keys) != 0 || !n->gate.keys.key))
+	if (!err && (kv_keyfile_parse(slice_of(text, len), keys) != 0 || !keys->key))
 		err = msg_set(m, ERR_CORRUPT, "%s/%s is damaged", n->dir.path, DATADIR_KEY);
 	explicit_bzero(text, sizeof(text));
 	return err;
@@ -99,14 +99,30 @@ void kv__keys_mend(struct kv_node *n, struct datadir_mended *sum)
 	sum->damaged += err != 0;
 }
 
+static struct net_badge *badge_of(const struct kv_keyfile *keys)
+{
+	struct net_badge *badge = net_badge_new(keys->key, keys->cluster_secret);
+
+	net_badge_add_signer(badge, keys->next_secret);
+	return badge;
+}
+
+struct net_badge *kv__keys_stored_badge(const struct kv_node *n)
+{
+	struct kv_keyfile keys = {};
+	struct net_badge *badge = is_closed(n) && read_keys(n, &keys, NULL) == 0 ? badge_of(&keys) : NULL;
+
+	kv_keyfile_release(&keys);
+	return badge;
+}
+
 static void make_badge(struct kv_node *n)
 {
 	struct node_gate *g = &n->gate;
 	char own[NET_KEY_TEXT_SIZE], cluster[NET_KEY_TEXT_SIZE] = "none";
 
 	net_badge_free(g->badge);
-	g->badge = net_badge_new(g->keys.key, g->keys.cluster_secret);
-	net_badge_add_signer(g->badge, g->keys.next_secret);
+	g->badge = badge_of(&g->keys);
 	g->key = net_secret_public(g->keys.key);
 	net_public_format(&g->key, own);
 	if (g->keys.cluster_secret)
@@ -220,7 +236,7 @@ static bool has_missed_rotation(const struct kv_node *n)
 static int load_keys(struct kv_node *n, struct msg *m)
 {
 	struct node_gate *g = &n->gate;
-	int err = read_keys(n, m);
+	int err = read_keys(n, &g->keys, m);
 	bool lost = err == ERR_NOT_FOUND || err == ERR_CORRUPT;
 
 	if ((lost || !err) && has_missed_rotation(n))

@@ -21,6 +21,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "kv/datadir/datadir_identity.h"
+#include "kv/node/membership/node_floor.h"
 #include "kv/node/node_internal.h"
 #include "kv/roster/access_call.h"
 #include "net/address.h"
@@ -341,7 +342,7 @@ static int enter(struct kv_node *n, const struct kv_papers *papers, struct msg *
 	if (id == 0)
 		return msg_set(m, ERR_PROTO, "its membership record lacks this node");
 	FAILPOINT(join_before_id);
-	err = datadir_identity_update(&n->dir, id, KV_LEVEL_ROSTER, m);
+	err = datadir_identity_update(&n->dir, id, KV_LEVEL_FLOOR, m);
 	n->cfg.id = n->dir.node;
 	if (!err)
 		err = kv__roster_write_first(n, papers->roster, m);
@@ -381,6 +382,8 @@ static void register_self(struct join *j, const char *list)
 	int err;
 
 	err = check_door(j, list, &m);
+	if (!err && !n->has_layout)
+		err = kv__floor_check_join(n, list, &m);
 	route = route_over(j, endpoints);
 	if (!err && (err = kv_steer_call(&route, &q, &answer, &m)) == ERR_ACCESS)
 		explain_door(n, &m);

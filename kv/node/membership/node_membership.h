@@ -49,7 +49,7 @@ int kv__roster_load_meta(struct kv_node *n, struct msg *m); /* before any job ru
 int kv__roster_write_first(struct kv_node *n, struct slice bytes, struct msg *m);
 void kv__roster_save(struct kv_node *n);
 void kv__roster_offer(struct kv_node *n, struct slice bytes); /* taken if it is newer */
-/* Raises the directory's mark to @level, if it is lower, and passes that on to all peers. */
+/* Raises the directory's mark to @level and KV_LEVEL_FLOOR, and passes that on to all peers. */
 int kv__roster_mark(struct kv_node *n, uint32_t level, struct msg *m);
 bool kv__lacks_mark(const struct kv_node *n, uint32_t mark); /* @n may have entries above that level */
 bool kv__is_marked(const struct kv_node *n);

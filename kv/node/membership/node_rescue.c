@@ -23,7 +23,7 @@ static int store_halt(struct kv_node *n, const struct kv_halt *h)
 {
 	struct buf b = BUF_INIT;
 	struct msg m;
-	int err = kv__roster_mark(n, KV_LEVEL_ROSTER, &m);
+	int err = kv__roster_mark(n, KV_LEVEL_FLOOR, &m);
 
 	kv_halt_encode(&b, h);
 	kv_salvaged_encode(&b, &n->rescue.salvaged);

@@ -78,11 +78,13 @@ static int mark_directory(struct kv_node *n, uint32_t level, struct msg *m)
 {
 	int err;
 
-	CHECK(level >= KV_LEVEL_ROSTER && level <= KV_LEVEL);
+	CHECK(level >= KV_LEVEL_FLOOR && level <= KV_LEVEL);
 	if (n->dir.level >= level)
 		return 0;
 	FAILPOINT(mark_before);
 	err = datadir_identity_update(&n->dir, n->dir.node, level, m);
+	if (err == ERR_NOSPACE && kv__dir_borrow(n, 0))
+		err = datadir_identity_update(&n->dir, n->dir.node, level, m);
 	FAILPOINT(mark_after);
 	if (!err)
 		log_info("%s is marked for level %u: older versions refuse it", n->dir.path, level);
@@ -108,7 +110,7 @@ static void follow(struct kv_node *n, bool was_marked)
 int kv__roster_mark(struct kv_node *n, uint32_t level, struct msg *m)
 {
 	uint32_t before = n->dir.level;
-	int err = mark_directory(n, level, m);
+	int err = mark_directory(n, level > KV_LEVEL_FLOOR ? level : KV_LEVEL_FLOOR, m);
 
 	if (err)
 		return err;
@@ -116,7 +118,7 @@ int kv__roster_mark(struct kv_node *n, uint32_t level, struct msg *m)
 		n->roster.version = KV_ROSTER_MARKED;
 		follow(n, false);
 	}
-	if (level > before && level > KV_LEVEL_ROSTER)
+	if (n->dir.level > before)
 		kv__greet_all(n);
 	return 0;
 }
@@ -135,9 +137,8 @@ static bool continues(const struct kv_node *n, const struct kv_roster *r)
 static int take(struct kv_node *n, struct slice bytes, struct msg *m)
 {
 	bool was_marked = kv__is_marked(n);
-	uint32_t mark = n->dir.level;
 	struct kv_roster r;
-	int err;
+	int err = 0;
 
 	if (kv_roster_version_of(bytes) <= n->roster.version)
 		return 0;
@@ -145,8 +146,8 @@ static int take(struct kv_node *n, struct slice bytes, struct msg *m)
 		return msg_set(m, ERR_CORRUPT, "the membership record is malformed");
 	if (!continues(n, &r))
 		err = msg_set(m, ERR_IDENTITY, "the membership record belongs to another cluster");
-	else
-		err = mark_directory(n, r.reshaped ? KV_LEVEL_SHARDS : KV_LEVEL_ROSTER, m);
+	else if (!was_marked)
+		err = mark_directory(n, KV_LEVEL_FLOOR, m);
 	if (!err && n->roster.version > KV_ROSTER_MARKED) /* else the node starts or joins */
 		kv__passes_log(n, &r.access, NULL);
 	kv_roster_release(err ? &r : &n->roster);
@@ -154,7 +155,7 @@ static int take(struct kv_node *n, struct slice bytes, struct msg *m)
 		return err;
 	n->roster = r;
 	follow(n, was_marked);
-	if (n->dir.level > mark && n->dir.level > KV_LEVEL_ROSTER)
+	if (!was_marked)
 		kv__greet_all(n);
 	return 0;
 }

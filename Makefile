@@ -352,8 +352,7 @@ install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage; LIBDIR=di
 	install -D -m 644 packaging/init/paxfs.needrestart $(DESTDIR)$(NEEDRESTART)
 	$(if $(LOGROTATE),install -D -m 644 $(LOGROTATE) $(DESTDIR)$(ETC)/logrotate.d/paxfs)
 	rm -f $(DESTDIR)$(DOC)/*.md $(DESTDIR)$(DOC)/console.png # older versions had no folders
-	cd docs && for page in $(MANUAL); do to=$(abspath $(DESTDIR)$(DOC))/$$page; \
-		install -D -m 644 $$page $$to && { [ ! -L $$page ] || cp -P --remove-destination $$page $$to; } || exit; done
+	cd docs && for page in $(MANUAL); do install -D -m 644 $$page $(abspath $(DESTDIR)$(DOC))/$$page || exit; done
 	install -D -m 644 -t $(DESTDIR)$(MONITORING) packaging/monitoring/*.json
 	sed 's|See docs/|See $(DOC)/|' packaging/monitoring/alerts.yml | \
 		install -m 644 /dev/stdin $(DESTDIR)$(MONITORING)/alerts.yml

@@ -18,9 +18,8 @@ def on_config(config):
 
 
 def on_files(files, config):
-    """Leaves out the internals, these tools, and the links to moved.md."""
-    return Files([f for f in files if not re.match(r"internals/|site/.*\.(py|yml)", f.src_uri)
-                  and not Path(config["docs_dir"], f.src_uri).is_symlink()])
+    """Leaves out the internals and these tools."""
+    return Files([f for f in files if not re.match(r"internals/|site/.*\.(py|yml)", f.src_uri)])
 
 
 def on_page_markdown(markdown, **_):

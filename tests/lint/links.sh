@@ -12,7 +12,7 @@ files() { # files FIND_TEST...
 
 	find . -maxdepth 1 -type f "$@" -printf '%P\n'
 	for folder in "${CODE_FOLDERS[@]}" docs man packaging; do
-		[ ! -d "$folder" ] || find -L "$folder" -type f "$@"
+		[ ! -d "$folder" ] || find "$folder" -type f "$@"
 	done
 }
 
@@ -30,7 +30,6 @@ read_pages() {
 		n = seen[FILENAME, name]++
 		print "anchor", FILENAME "#" name (n ? "-" n : "")
 	}
-	match($0, /<a id="[^"]+"/) { print "anchor", FILENAME "#" substr($0, RSTART + 7, RLENGTH - 8) }
 	{
 		gsub(/`[^`]*`/, "")
 		for (; match($0, /\]\([^) ]+\)/); $0 = substr($0, RSTART + RLENGTH))

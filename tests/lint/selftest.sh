@@ -176,7 +176,7 @@ sees links.sh 'not in the installed manual' docs/use/a.md '[a](../internals/b.md
 sees docs.sh 'use/a.md is not in the index' docs/use/a.md '# A\n'
 sees docs.sh 'no test types "Fly"' docs/use/a.md '## Fly\n\n1. Go.\n\n       n1# true\n'
 sees docs.sh '4000 words' docs/start/installing.md "$(seq 4000)"
-accepts links.sh docs/a.md '## 1. A `b`\n<a id="c"></a>[a](#1-a-b) [c](a.md#c) `f[1](x)` [d](https://d.example/)\n'
+accepts links.sh docs/a.md '## 1. A `b`\n[a](#1-a-b) [c](a.md#1-a-b) `f[1](x)` [d](https://d.example/)\n'
 sees outside.sh 'outside of the repository' tools/README.md '..\x2fshared/bench\n'
 accepts outside.sh tools/README.md '../bench/shared.sh\n'
 sees readmes.sh 'net/README.md is missing' net/n.c '\n'

@@ -38,12 +38,6 @@ test_the_installed_manual_has_no_broken_link() {
 	mkdir "$T/manual"
 	cp -r "$share/doc/paxfs" "$T/manual/docs"
 	sed -n 's|.*See /opt/share/doc/paxfs/\(.*\)|[](docs/\1)|p' "$share/paxfs/alerts.yml" >"$T/manual/alerts.md"
-	# Alerts and messages of 0.2.0-dev to 0.5.0 name these.
-	printf '[](docs/%s)\n' operations.md#{1-check-the-store,5-replace-a-dead-machine-or-disk,9-upgrade,scrubbing} \
-		{operations,troubleshooting}.md#{slow,stuck,full,lagging,clock,flapping-leader,one-bad-{disk,mount},lost-majority} \
-		troubleshooting.md#{too-many-files,broken-snapshot,failed-schedule,lost-changes,placement,shared-mapping,stuck-move} \
-		scrubbing.md#{scrubbing,repair-of-damaged-copies} snapshots.md#how-do-i-back-up-every-night \
-		upgrading.md#rolling-upgrade volumes.md#{older-mounts,when-a-volume-is-full} >"$T/manual/released.md"
 	"$TREE/tests/lint/links.sh" "$T/manual"
 	make -C "$TREE" BUILD="$BUILD" PREFIX=/opt DESTDIR="$T/stage" uninstall
 	[ -z "$(find "$T/stage" ! -type d)" ]

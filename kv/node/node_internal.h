@@ -45,7 +45,6 @@ struct node_conn { /* an incoming connection */
 	char *address;	  /* that its KV_NODE_INTRO named; NULL: it is no marked node */
 	uint64_t rescue;  /* the token in the roster that came with it */
 	bool shunned;	  /* that is not this node's token: its one-way frames are dropped */
-	uint64_t layout_told, told_ns; /* when a read was last sent to fetch the layout, and which */
 	bool remembered; /* replicas may have watches or leases of it */
 	uint64_t client; /* the session that last sent meta a request on it */
 	struct node_inquiry inquiry;

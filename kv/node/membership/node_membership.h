@@ -18,7 +18,6 @@ struct node_membership {
 	/* node_roster.c */
 	uint64_t roster_saved, roster_saving; /* versions */
 	uint32_t groups_saved, groups_saving; /* that these have */
-	bool outgrown; /* nodes or members are not those of birth, or once were not */
 
 	/* node_tend.c, node_steward.c, node_report.c */
 	struct env_timer tend_timer;
@@ -62,11 +61,6 @@ void kv__address_to_listen(const struct kv_node *n, char out[ADDRESS_SIZE_MAX]);
 int kv__address_choose(struct kv_node *n, struct msg *m); /* n->address, once it listens */
 /* Would the others of @l find this node? ERR_IDENTITY. */
 int kv__address_check(const struct kv_node *n, const struct kv_layout *l, struct msg *m);
-
-/* ---- node_nudge.c ---- */
-bool kv__is_renewal(struct slice command); /* of a session; the command is meta's */
-/* True: it has answered the call, to make an older client fetch the layout. */
-bool kv__nudge(struct kv_node *n, const struct kv_caller *c, const struct kv_group_request *q);
 
 /* ---- node_tend.c ---- */
 void kv__tend_soon(struct kv_node *n);

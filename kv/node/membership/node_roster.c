@@ -19,21 +19,9 @@ bool kv__lacks_mark(const struct kv_node *n, uint32_t mark)
 	return n->dir.level > KV_LEVEL_ROSTER && mark < n->dir.level;
 }
 
-static bool has_changed(const struct kv_node *n)
-{
-	bool changed = n->roster.reshaped || n->roster.node_count != n->birth.node_count;
-
-	for (uint32_t i = 0; !changed && i < n->birth.node_count; i++)
-		changed = strcmp(n->roster.nodes[i].address, n->birth.nodes[i].address) != 0;
-	for (uint32_t i = 0; !changed && i < n->roster.group_count; i++)
-		changed = n->roster.groups[i].epoch > 2; /* the upgrade begins epoch 2 */
-	return changed;
-}
-
 static void derive(struct kv_node *n)
 {
 	kv_roster_update_layout(&n->roster, &n->layout);
-	n->membership.outgrown |= has_changed(n);
 	buf_reset(&n->layout_bytes);
 	buf_reset(&n->roster_bytes);
 	kv_layout_encode(&n->layout_bytes, &n->layout);

@@ -90,7 +90,7 @@ void kv__greet_all(struct kv_node *n)
 		struct node_peer *p = n->peers.list[i];
 
 		if (p->net && net_peer_conn(p->net))
-			kv__send_hello(p, net_peer_conn(p->net), true);
+			kv__send_hello(p, net_peer_conn(p->net));
 	}
 }
 
@@ -135,7 +135,7 @@ static void peer_open(void *ctx, struct net_conn *c)
 
 	net_conn_use_send_window(c);
 	introduce(p->node, c);
-	kv__send_hello(p, c, true);
+	kv__send_hello(p, c);
 	p->up = true;
 	p->probe = (struct peer_probe){0};
 	p->credit = (struct space_credit){0};
@@ -316,7 +316,6 @@ void kv__peers_free(struct kv_node *n)
 {
 	for (uint32_t i = 0; i < n->peers.count; i++) {
 		disconnect(n->peers.list[i]);
-		net_peer_free(n->peers.list[i]->notice);
 		mem_free(n->peers.list[i]->acks);
 		mem_free(n->peers.list[i]);
 	}

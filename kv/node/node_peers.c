@@ -166,7 +166,7 @@ int kv__peers_load(struct kv_node *n, struct msg *m)
 
 /* ---- outgoing ---- */
 
-void kv__send_hello(struct node_peer *p, struct net_conn *c, bool with_mark)
+void kv__send_hello(struct node_peer *p, struct net_conn *c)
 {
 	struct kv_node *n = p->node;
 	struct kv_hello h = {.from = n->cfg.id,
@@ -177,7 +177,7 @@ void kv__send_hello(struct node_peer *p, struct net_conn *c, bool with_mark)
 			     .to_birth = p->birth,
 			     .count = n->group_count,
 			     .acks = p->acks,
-			     .mark = with_mark && n->dir.level > KV_LEVEL_ROSTER ? n->dir.level : 0};
+			     .mark = n->dir.level > KV_LEVEL_ROSTER ? n->dir.level : 0};
 	struct buf b = BUF_INIT;
 	struct slice part;
 
@@ -322,7 +322,7 @@ static const char *objection(struct kv_node *n, const struct node_conn *c, const
 	if (p->birth && p->birth != h->birth)
 		return "it has lost its former data directory";
 	if (!kv__clones_admit(p, c->net, c->address, h->boot)) {
-		kv__send_hello(p, c->net, true); /* no link tells a clone what it lacks */
+		kv__send_hello(p, c->net); /* no link tells a clone what it lacks */
 		return "that node may still run at its recorded address";
 	}
 	return NULL;
@@ -355,7 +355,6 @@ void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body)
 		return;
 	}
 	if (memcmp(h.cluster, n->layout.cluster, KV_CLUSTER_ID_SIZE) == 0 && kv__rescue_shuns(n, c)) {
-		kv__rescue_dismiss(n, c, h.from);
 		kv_hello_release(&h);
 		return;
 	}

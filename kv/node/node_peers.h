@@ -27,8 +27,6 @@ struct node_peer { /* another node of the roster */
 	bool is_older;		 /* it has missed the upgrade, and the log says so */
 	bool has_told;		 /* whether it has a newer roster, since this node's start */
 	bool was_acked;		 /* this process has sent it an acknowledgement */
-	struct net_peer *notice; /* tells a program of level 1 that a rescue gave it up; or NULL */
-	uint64_t notice_conn;	 /* it lasts as long as this incoming connection */
 	bool called, alive;   /* for a rescue: its answer is due; it has answered, and may vote */
 	uint64_t birth;	      /* of its data directory; 0: never heard of it */
 	uint64_t boot;	      /* the latest that has acknowledged something */
@@ -75,7 +73,7 @@ void kv__greet_all(struct kv_node *n); /* again, on the open connections */
 void kv__intro(struct kv_node *n, struct node_conn *c, struct slice body);
 
 /* ---- node_peers.c ---- */
-void kv__send_hello(struct node_peer *p, struct net_conn *c, bool with_mark);
+void kv__send_hello(struct node_peer *p, struct net_conn *c);
 void kv__hello(struct kv_node *n, struct node_conn *c, struct slice body);
 void kv__hello_returned(struct node_peer *p, struct slice body); /* @p refuses this node's link */
 void kv__hello_pending(struct kv_node *n); /* after init */

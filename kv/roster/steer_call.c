@@ -76,9 +76,6 @@ static int take_error(struct search *s, const struct kv_envelope *e)
 		s->pause_ns = 0;
 		s->verdict = msg_set(s->m, ERR_TIMEOUT, "%.*s", (int)text.len, (const char *)text.p);
 		return 0;
-	case ERR_UNSUPPORTED:
-		return msg_set(s->m, e->err, "the node at %s runs an older paxfs: upgrade it first",
-			       s->address);
 	default:
 		return msg_set(s->m, e->err, "%.*s", (int)text.len, (const char *)text.p);
 	}

@@ -38,23 +38,10 @@ static int check_nodes(const struct kv_steward *s, uint32_t level, struct msg *m
 				       n->id, level);
 		if (!report && !s->nodes[n->id].passed_over)
 			return msg_set(m, refusal,
-				       "node %u is down or runs an older paxfs: start it with this "
-				       "version, or add --without %u", n->id, n->id);
+				       "node %u is down: start it with this version, or add --without %u",
+				       n->id, n->id);
 	}
 	return check_majorities(s, m) != 0 ? refusal : 0;
-}
-
-/* There is no way back from here, and a leader of level 1 would never log the level. */
-static int mark(struct kv_steward *s, uint32_t level, struct msg *m)
-{
-	const struct kv_roster *r = s->cfg.roster;
-
-	for (uint32_t group = 0; r->version == KV_ROSTER_BORN && group < r->group_count; group++)
-		if (!kv_survey_leader(&s->survey, r, group))
-			return msg_set(m, ERR_BUSY,
-				       "group %u has no leader that runs this version: stop the nodes "
-				       "that --without names", group);
-	return s->cfg.io->mark(s->cfg.ctx, level, m);
 }
 
 /* A node without a replica may be the last to be marked. */
@@ -100,7 +87,7 @@ int steward__ask_finish(struct kv_steward *s, const struct kv_steer *q, struct m
 	}
 	err = check_nodes(s, level, m);
 	if (!err)
-		err = mark(s, level, m);
+		err = s->cfg.io->mark(s->cfg.ctx, level, m);
 	return err ? err : msg_set(m, ERR_BUSY, "some groups have not logged the level yet");
 }
 

@@ -18,7 +18,7 @@ bool kv__is_halted(const struct kv_node *n)
 	return n->rescue.halt.number > KV_CLUSTER_NUMBER(n->membership.roster_saved);
 }
 
-/* The mark comes first: an older program would not know that it is halted. */
+/* The mark comes first: a store that `init` has not finished needs a membership, too. */
 static int store_halt(struct kv_node *n, const struct kv_halt *h)
 {
 	struct buf b = BUF_INIT;
@@ -36,7 +36,7 @@ static int store_halt(struct kv_node *n, const struct kv_halt *h)
 	return err;
 }
 
-/* Older programs can then read the file again. If the write fails, the next start repeats it. */
+/* If the write fails, the next start repeats it. */
 static void end_salvage(struct kv_node *n)
 {
 	if (kv__is_halted(n) || kv_id_set_is_empty(&n->rescue.salvaged))
@@ -207,48 +207,4 @@ void kv__rescue_greet_anew(struct kv_node *n)
 	for (uint32_t i = 0; i < n->peers.count; i++)
 		if (n->peers.list[i]->net && net_peer_conn(n->peers.list[i]->net))
 			net_close(net_peer_conn(n->peers.list[i]->net));
-}
-
-/* ---- dead nodes with a program of level 1 ---- */
-
-/* Such a program fences itself when a greeting knows another data directory of it. */
-static void notice_open(void *ctx, struct net_conn *c)
-{
-	struct node_peer other = *(const struct node_peer *)ctx;
-
-	other.birth = ~other.birth;
-	kv__send_hello(&other, c, false);
-}
-
-static void notice_frame(void *ctx, struct net_conn *c, const struct net_frame *f)
-{
-	(void)ctx;
-	(void)c;
-	(void)f;
-}
-
-/* The notice has a connection of its own: level 1 reads greetings only from incoming ones. */
-void kv__rescue_dismiss(struct kv_node *n, const struct node_conn *c, uint32_t node)
-{
-	const struct kv_roster_node *listed = kv_roster_node(&n->roster, node);
-	struct node_peer *p = kv__peer(n, node);
-	const struct net_handler h = {
-		.ctx = p, .on_open = notice_open, .on_frame = notice_frame, .guard = kv_node_guard(n)};
-
-	if (c->address || !p || !listed ||
-	    (listed->state != KV_NODE_GONE && !n->rescue.halt.dead.has[node]))
-		return;
-	p->notice_conn = c->id;
-	if (!p->notice && net_peer_new(n->loop, listed->address, &h, &p->notice) != 0)
-		log_error("node %u runs, although a rescue has given it up: stop it", node);
-}
-
-void kv__rescue_conn_closed(struct kv_node *n, const struct node_conn *c)
-{
-	for (uint32_t i = 0; c->shunned && i < n->peers.count; i++) {
-		if (n->peers.list[i]->notice_conn == c->id) {
-			net_peer_free(n->peers.list[i]->notice);
-			n->peers.list[i]->notice = NULL;
-		}
-	}
 }

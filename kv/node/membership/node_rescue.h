@@ -35,8 +35,6 @@ int kv__rescue_demand_now(struct kv_node *n, uint32_t group); /* the same, in a 
 /* The token of @roster, or 0. Fences this node if it has missed that rescue. */
 uint64_t kv__rescue_meet(struct kv_node *n, struct slice roster);
 bool kv__rescue_admits(struct kv_node *n, struct slice roster); /* meets it, too */
-void kv__rescue_dismiss(struct kv_node *n, const struct node_conn *c, uint32_t node); /* @c is shunned */
-void kv__rescue_conn_closed(struct kv_node *n, const struct node_conn *c);
 void kv__rescue_hear(struct node_peer *p, struct slice answer); /* to KV_REPORT */
 bool kv__rescue_shuns(struct kv_node *n, struct node_conn *c);	/* at its greeting */
 void kv__rescue_greet_anew(struct kv_node *n);

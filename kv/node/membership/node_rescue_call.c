@@ -33,11 +33,10 @@ void kv__rescue_hear(struct node_peer *p, struct slice answer)
 	if (kv_envelope_decode(answer, &e) != 0)
 		return;
 	p->called = false;
-	p->alive = e.err == ERR_UNSUPPORTED; /* a program of level 1 */
-	if (!e.err && kv_report_decode(e.body, &r) == 0)
-		p->alive = r.node == p->id && !r.fenced && kv_report_fits(&r, &p->node->roster);
+	p->alive = !e.err && kv_report_decode(e.body, &r) == 0 && r.node == p->id && !r.fenced &&
+		   kv_report_fits(&r, &p->node->roster);
 	if (p->alive)
-		kv__rebuild_hear(p, e.err ? NULL : &r);
+		kv__rebuild_hear(p, &r);
 	kv_report_release(&r);
 }
 

@@ -321,11 +321,10 @@ void kv__rebuild_hear(struct node_peer *p, const struct kv_report *r)
 {
 	p->report_ns = env_mono_ns(p->node->env);
 	for (uint32_t i = 0; i < p->node->group_count; i++) {
-		if (r && r->rebuilds && p->id < p->node->cfg.id)
+		if (r->rebuilds && p->id < p->node->cfg.id)
 			p->stands_in[i] = STAND_IN_NONE;
 		else
-			p->stands_in[i] =
-				(uint8_t)(r ? stand_in_of(kv_report_group(r, i)) : STAND_IN_SOUND);
+			p->stands_in[i] = (uint8_t)stand_in_of(kv_report_group(r, i));
 	}
 }
 

@@ -95,7 +95,7 @@ void kv__bad_keys_load(struct kv_node *n);
 /* ---- node_rebuild.c ---- */
 int kv__engine_open(struct kv_node *n, struct msg *m);
 void kv__rebuild_tend(struct kv_node *n); /* a repair has begun or ended, or a rebuild is due */
-void kv__rebuild_hear(struct node_peer *p, const struct kv_report *r); /* NULL: one of level 1 */
+void kv__rebuild_hear(struct node_peer *p, const struct kv_report *r);
 
 /* ---- node_spill.c ---- */
 bool kv__spill_must_wait(struct kv_node *n, uint64_t bytes); /* a repair of this size */

@@ -349,15 +349,6 @@ static int serve(struct kv_node *n, const struct kv_caller *c, uint32_t peer,
 	return 0;
 }
 
-static bool is_of_level_1(struct kv_node *n, uint32_t group)
-{
-	struct paxos_status s = {.epoch = 1};
-
-	if (n->groups[group])
-		kv_replica_status(n->groups[group]->replica, env_mono_ns(n->env), &s);
-	return s.epoch == 1;
-}
-
 /* The asker needs a state beyond a slot that this group may never reach by itself. */
 static int advance(struct node_group *g)
 {
@@ -379,8 +370,6 @@ void kv__source_request(struct kv_node *n, const struct kv_caller *c, struct sli
 	HASH_FIND(hh, n->conns, &c->conn, sizeof(c->conn), conn);
 	if (!err && (!conn || conn->peer == 0))
 		err = ERR_ACCESS; /* for nodes of this cluster only */
-	if (!err && !conn->address && !is_of_level_1(n, q.group))
-		err = ERR_UNSUPPORTED; /* its directory is not marked */
 	if (!err && kv__lacks_mark(n, conn->mark))
 		err = ERR_UNSUPPORTED;
 	if (!err)

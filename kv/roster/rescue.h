@@ -79,7 +79,7 @@ struct kv_rescue {
 	bool repeated;			/* an earlier run has given up all of these dead */
 	bool lossless;			/* see kv_rescue_renumber() */
 	struct kv_halt halt;
-	uint32_t mark; /* the highest of the survivors, from level 3 on; else 0 */
+	uint32_t mark; /* the highest of the survivors, and at least KV_LEVEL_FLOOR */
 	uint64_t epoch;
 	uint64_t inodes;   /* the counter's new value; 0: it stays */
 	struct buf doubts; /* kv_doubt, one after the other */

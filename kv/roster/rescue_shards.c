@@ -70,8 +70,7 @@ static void claim_all(struct kv_rescue *r, uint32_t group)
  * its history, so its copy beats the target's. A group of one member cannot fork, and is only old. */
 static void take_back(struct kv_rescue *r, uint32_t group)
 {
-	if (!kv_has(r->mark, KV_FEATURE_HISTORIES) || r->groups[group].fate != KV_FATE_INTACT ||
-	    r->groups[group].members.count == 1)
+	if (r->groups[group].fate != KV_FATE_INTACT || r->groups[group].members.count == 1)
 		return;
 	for (uint32_t place = 0; place < KV_PLACES; place++)
 		if (r->places[place].group != group &&

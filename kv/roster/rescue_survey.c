@@ -38,10 +38,11 @@ static const char *trouble(int err)
 	return err == ERR_BUSY ? "its disk is slow or full" : err_text(err);
 }
 
-static int refuse_older(uint32_t id, struct msg *m)
+/* To call it silent would lead the operator to give up a node that runs. */
+static int refuse_older(const char *address, struct msg *m)
 {
 	return msg_set(m, ERR_CONDITION,
-		       "node %u runs an older paxfs: restart it with this version", id);
+		       "the node at %s runs an older paxfs: restart it with this version", address);
 }
 
 int rescue__call(const struct kv_rescue *r, const struct kv_survivor *s, struct kv_rescue_request q,
@@ -59,7 +60,7 @@ int rescue__call(const struct kv_rescue *r, const struct kv_survivor *s, struct 
 	} while ((err == ERR_BUSY || err == ERR_CLOSED) &&
 		 env_mono_ns(r->cfg.env) + 2 * PAUSE_NS < until && (err = fiber_sleep(PAUSE_NS)) == 0);
 	if (err == ERR_PROTO && s->look.mark < r->mark) /* it cannot decode the mark */
-		return refuse_older(s->look.node, m);
+		return refuse_older(s->address, m);
 	return err ? msg_set(m, err, "node %u at %s: %s", s->look.node, s->address, trouble(err)) : 0;
 }
 
@@ -119,7 +120,7 @@ static int meet(struct kv_rescue *r, struct kv_survivor *s, const struct kv_rost
 			       s->look.node, twin->address, s->address);
 	if (twin)
 		return 0;
-	if (s->look.mark > KV_LEVEL_ROSTER && s->look.mark > r->mark)
+	if (s->look.mark > r->mark)
 		r->mark = s->look.mark;
 	s->look.roster = (struct slice){0};
 	s->rescued_by = roster->rescue.token;
@@ -159,9 +160,7 @@ static int knock(struct kv_rescue *r, struct slice address, bool again, struct m
 	if (err)
 		buf_add(&r->silent, s.address, strlen(s.address) + 1);
 	if (err == ERR_UNSUPPORTED)
-		err = msg_set(m, ERR_CONDITION,
-			      "the node at %s runs an older paxfs: restart it with this version",
-			      s.address);
+		err = refuse_older(s.address, m);
 	else if (err)
 		err = err == ERR_INTERRUPTED ? msg_set(m, err, "interrupted") : 0;
 	else if (kv_look_decode(buf_slice(&reply), &s.look) != 0 ||
@@ -219,8 +218,6 @@ static int check_node(const struct kv_rescue *r, uint32_t id, struct msg *m)
 		  (s->rescued_by != r->roster.rescue.token && !s->look.halted)))
 		return msg_set(m, ERR_CONDITION, "node %u was given up before: stop it%s", id,
 			       n ? ", and add it to --dead" : "");
-	if (s && r->mark && !s->look.mark)
-		return refuse_older(id, m);
 	if (!s && n && n->state != KV_NODE_GONE && !r->cfg.dead.has[id])
 		return msg_set(m, ERR_CONDITION,
 			       "node %u does not answer at %s, or has lost its data: start it, or add "
@@ -350,12 +347,13 @@ int kv_rescue_survey(const struct kv_rescue_config *cfg, struct kv_rescue **out,
 	int err;
 
 	r->cfg = *cfg;
+	r->mark = KV_LEVEL_FLOOR;
 	r->halt.dead = cfg->dead;
 	r->survivors = mem_must_alloc(sizeof(*r->survivors) * NODES_MAX);
 	err = rescue__take_stock(r, m);
 	if (!err && r->needed)
 		err = foresee(r, m);
-	else if (!err && kv_has(r->mark, KV_FEATURE_HISTORIES))
+	else if (!err)
 		err = check_roster(r, m);
 	r->repeated = r->roster.rescue.token != 0;
 	for (uint32_t id = 0; !err && id < NODES_MAX; id++) {

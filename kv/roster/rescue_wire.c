@@ -7,19 +7,6 @@ static uint32_t dec_group(struct dec *d)
 	return (uint32_t)dec_u64_max(d, GROUPS_MAX - 1);
 }
 
-/* The last field, which older programs neither send nor take. */
-static uint32_t dec_mark(struct dec *d, uint32_t least)
-{
-	uint32_t mark;
-
-	if (d->err || dec_rest(d).len == 0)
-		return 0;
-	mark = (uint32_t)dec_u64_max(d, KV_LEVEL);
-	if (mark < least)
-		dec_fail(d);
-	return mark;
-}
-
 bool kv_id_set_is_empty(const struct kv_id_set *set)
 {
 	return !memchr(set->has, 1, sizeof(set->has));
@@ -78,8 +65,7 @@ void kv_rescue_request_encode(struct buf *out, const struct kv_rescue_request *q
 	kv_members_encode(out, &q->members);
 	enc_bool(out, q->flag);
 	enc_bytes(out, q->bytes);
-	if (q->mark)
-		enc_u64(out, q->mark);
+	enc_u64(out, q->mark);
 }
 
 int kv_rescue_request_decode(struct slice in, struct kv_rescue_request *out)
@@ -99,10 +85,10 @@ int kv_rescue_request_decode(struct slice in, struct kv_rescue_request *out)
 	kv_members_decode(&d, &q.members);
 	q.flag = dec_bool(&d);
 	q.bytes = dec_bytes(&d, FRAME_SIZE_MAX);
-	q.mark = dec_mark(&d, KV_LEVEL_MARKS);
+	q.mark = dec_rest(&d).len > 0 ? (uint32_t)dec_u64_max(&d, KV_LEVEL) : 0;
 	if (dec_end(&d) != 0 || (q.op >= KV_RESCUE_HALT && q.halt.token == 0) ||
 	    (q.op == KV_RESCUE_FOUND && q.bytes.len > 0 &&
-	     (q.bytes.len != KV_PLACES_SIZE || q.group == 0 || !q.mark)))
+	     (q.bytes.len != KV_PLACES_SIZE || q.group == 0)))
 		return ERR_PROTO;
 	*out = q;
 	return 0;
@@ -119,8 +105,6 @@ void kv_look_encode(struct buf *out, const struct kv_look *l)
 	enc_bool(out, l->listens);
 	kv_halt_encode(out, &l->halt);
 	enc_bytes(out, l->roster);
-	if (!l->mark)
-		return;
 	enc_u64(out, l->mark);
 	kv_salvaged_encode(out, &l->salvaged);
 }
@@ -140,7 +124,7 @@ int kv_look_decode(struct slice in, struct kv_look *out)
 	l.listens = dec_bool(&d);
 	kv_halt_decode(&d, &l.halt);
 	l.roster = dec_bytes(&d, FRAME_SIZE_MAX);
-	l.mark = dec_mark(&d, 1);
+	l.mark = (uint32_t)dec_u64_max(&d, KV_LEVEL);
 	kv_salvaged_decode(&d, &l.salvaged);
 	if (dec_end(&d) != 0 || !l.address[0])
 		return ERR_PROTO;

@@ -16,7 +16,7 @@ struct kv_id_set { /* of nodes, or of groups */
 static_assert(GROUPS_MAX <= NODES_MAX, "a set holds any group");
 
 bool kv_id_set_is_empty(const struct kv_id_set *set);
-/* A last field, which older programs do not take. An empty set has no bytes. */
+/* A last field: an empty set has no bytes. */
 void kv_salvaged_encode(struct buf *out, const struct kv_id_set *groups);
 void kv_salvaged_decode(struct dec *d, struct kv_id_set *out);
 
@@ -30,7 +30,7 @@ void kv_halt_decode(struct dec *d, struct kv_halt *out);
 
 enum kv_rescue_op {
 	KV_RESCUE_LOOK,	   /* halt.dead; flag: call these nodes anew; slot: the caller's
-			      KV_LEVEL, or 0 below level 3 -> kv_look */
+			      KV_LEVEL -> kv_look */
 	KV_RESCUE_EXAMINE, /* group; flag: find `inodes`, too; slot: a state must have applied it
 			      -> kv_remains */
 	KV_RESCUE_HALT,	   /* from here on with halt and boot */
@@ -50,7 +50,7 @@ struct kv_rescue_request {
 	struct kv_members members;
 	bool flag;
 	struct slice bytes;
-	uint32_t mark; /* all survivors take this one first. 0 below level 3 */
+	uint32_t mark; /* all survivors take this one first; 0.7.0 may omit it in a LOOK */
 };
 void kv_rescue_request_encode(struct buf *out, const struct kv_rescue_request *q);
 int kv_rescue_request_decode(struct slice in, struct kv_rescue_request *out); /* ERR_PROTO */
@@ -64,9 +64,8 @@ struct kv_look { /* a node */
 	bool listens;	     /* one of them is connected, and has not answered yet */
 	struct kv_halt halt; /* the last one */
 	struct slice roster;
-	uint32_t mark; /* of its directory; 0: the node or its caller is below level 3 */
-	/* Its copies of these groups have given up blocks. Only for a caller of level 5 or more. */
-	struct kv_id_set salvaged;
+	uint32_t mark; /* of its directory */
+	struct kv_id_set salvaged; /* its copies of these groups have given up blocks */
 };
 void kv_look_encode(struct buf *out, const struct kv_look *l);
 int kv_look_decode(struct slice in, struct kv_look *out); /* ERR_PROTO */
@@ -82,7 +81,7 @@ struct kv_remains { /* what a node has of a group */
 	uint64_t clock_ns; /* of its last change; 0: there was none */
 	uint64_t inodes;   /* the highest inode number in use or reserved */
 	struct slice doubts; /* kv_doubt, one after the other */
-	struct slice holdings; /* kv_holdings; empty without a state, or if the request has no mark */
+	struct slice holdings; /* kv_holdings; empty without a state */
 };
 void kv_remains_encode(struct buf *out, const struct kv_remains *x);
 int kv_remains_decode(struct slice in, struct kv_remains *out); /* ERR_PROTO */

@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/node/node_internal.h"
 #include "kv/replica/apply_rescue.h"
 
@@ -40,19 +41,6 @@ void kv__rescue_hear(struct node_peer *p, struct slice answer)
 	kv_report_release(&r);
 }
 
-/* An older command knows no salvaged groups. It must give up the nodes with their other copies. */
-static void add_salvaged(const struct kv_node *n, uint64_t caller_level, struct kv_look *l)
-{
-	if (kv_has((uint32_t)caller_level, KV_FEATURE_SALVAGE_LIST)) {
-		l->salvaged = n->rescue.salvaged;
-		return;
-	}
-	for (uint32_t i = 0; i < n->group_count; i++)
-		for (uint32_t id = 1; n->rescue.salvaged.has[i] && id < NODES_MAX; id++)
-			l->halt.dead.has[id] |=
-				id != n->cfg.id && kv_roster_places(&n->roster.groups[i], id);
-}
-
 static void look(struct kv_node *n, const struct kv_rescue_request *q, struct buf *out)
 {
 	struct kv_look l = {.node = n->cfg.id,
@@ -61,10 +49,10 @@ static void look(struct kv_node *n, const struct kv_rescue_request *q, struct bu
 			    .halted = kv__is_halted(n),
 			    .halt = n->rescue.halt,
 			    .roster = buf_slice(&n->roster_bytes),
-			    .mark = kv_has((uint32_t)q->slot, KV_FEATURE_MARKS) ? n->dir.level : 0};
+			    .salvaged = n->rescue.salvaged,
+			    /* The command decodes no mark above its own level. */
+			    .mark = (uint32_t)u64_min(n->dir.level, q->slot)};
 
-	if (l.mark > q->slot) /* the command would not decode it; see may_rescue() */
-		l.mark = (uint32_t)q->slot;
 	for (uint32_t i = 0; i < n->peers.count; i++) {
 		struct node_peer *p = n->peers.list[i];
 
@@ -75,7 +63,6 @@ static void look(struct kv_node *n, const struct kv_rescue_request *q, struct bu
 		l.listens |= p->called && p->up;
 		l.hears = p->alive ? p->id : l.hears;
 	}
-	add_salvaged(n, q->slot, &l);
 	memcpy(l.address, n->address, sizeof(l.address));
 	kv_look_encode(out, &l);
 }
@@ -123,16 +110,12 @@ static void add_log(const struct node_group *g, struct kv_remains *x)
 struct examination {
 	struct kv_caller caller;
 	uint64_t slot;
-	bool is_marked;
 };
 
-/* A command of level 2 would leave each place with all who have it. */
 static int verdict(const struct kv_job *job, const struct examination *e, bool has_state)
 {
 	if (job->fatal || job->err || !has_state)
 		return job->fatal ? 0 : job->err;
-	if (!e->is_marked)
-		return job->stats.tsm.move.id ? ERR_UNSUPPORTED : 0;
 	return job->applied < e->slot ? ERR_BUSY : 0;
 }
 
@@ -153,8 +136,6 @@ static void examined(struct kv_job *job)
 	    !kv_replica_refused(g->replica, NULL))
 		kv__take_state(g, job->applied, &t);
 	add_log(g, &x);
-	if (!e->is_marked)
-		x.holdings.len = 0;
 	kv_remains_encode(&b, &x);
 	buf_must(&b);
 	n->job_calls--;
@@ -165,7 +146,7 @@ static void examined(struct kv_job *job)
 
 static int examine(struct node_group *g, const struct kv_caller *c, const struct kv_rescue_request *q)
 {
-	const struct examination e = {*c, q->slot, q->mark != 0};
+	const struct examination e = {*c, q->slot};
 	struct kv_job *job;
 
 	for (uint32_t i = 0; i < g->fork.rivals.count; i++)
@@ -249,7 +230,7 @@ static int found(struct node_group *g, const struct kv_rescue_request *q)
 	    (n->groups[g->id] ? q->flag || s.commit != q->kept : !q->flag))
 		return ERR_INVAL;
 	if (n->rescue.salvaged.has[g->id] && q->members.count > 1)
-		return ERR_UNSUPPORTED; /* only an older command plans that */
+		return ERR_INVAL; /* a salvaged copy differs from any other */
 	if (!q->flag && s.applied < s.commit)
 		return ERR_BUSY;
 	/* All founders have applied the same STOPs. The steward raises a level that was cut off. */
@@ -285,7 +266,7 @@ static int obey(struct node_group *g, const struct kv_rescue_request *q, struct 
 
 	if (n->fenced || n->stopping || q->boot != n->boot)
 		return ERR_STALE;
-	if (q->mark && kv__roster_mark(n, q->mark, &m) != 0) {
+	if (kv__roster_mark(n, q->mark, &m) != 0) {
 		log_error("%s", m.text);
 		return ERR_IO;
 	}
@@ -307,30 +288,6 @@ static int obey(struct node_group *g, const struct kv_rescue_request *q, struct 
 	return found(g, q);
 }
 
-static bool is_known_as_marked(const struct kv_node *n, uint32_t id)
-{
-	for (const struct node_conn *c = n->conns; c; c = c->hh.next)
-		if (c->peer == id && !kv__lacks_mark(n, c->mark))
-			return true;
-	return id == n->cfg.id;
-}
-
-/* A rescue carries entries from node to node. An older command does not look at their marks. */
-static bool may_rescue(const struct kv_node *n, const struct kv_rescue_request *q)
-{
-	const struct kv_roster *r = &n->roster;
-
-	if (!kv__lacks_mark(n, q->mark) || q->op == KV_RESCUE_LOOK || q->op >= KV_RESCUE_FOUND)
-		return true;
-	if (kv__has(n, KV_FEATURE_NEAR_STRIPES)) /* it could not restore the root, or the version */
-		return false;
-	for (const struct kv_roster_node *x = r->nodes; x < r->nodes + r->node_count; x++)
-		if (x->state != KV_NODE_GONE && !q->halt.dead.has[x->id] &&
-		    !is_known_as_marked(n, x->id))
-			return false;
-	return true;
-}
-
 void kv__rescue_call(struct kv_node *n, const struct kv_caller *c, struct slice body)
 {
 	struct kv_rescue_request q;
@@ -339,7 +296,8 @@ void kv__rescue_call(struct kv_node *n, const struct kv_caller *c, struct slice 
 
 	if (!err && q.group >= n->group_count)
 		err = q.group < n->roster.group_count ? ERR_BUSY : ERR_NO_GROUP;
-	if (!err && !may_rescue(n, &q))
+	/* A rescue carries entries from node to node, so its command must speak their level. */
+	if (!err && q.op != KV_RESCUE_LOOK && q.op < KV_RESCUE_FOUND && kv__lacks_mark(n, q.mark))
 		err = ERR_UNSUPPORTED;
 	if (!err && q.op == KV_RESCUE_EXAMINE && (err = examine(n->list[q.group], c, &q)) == 0)
 		return;

@@ -59,18 +59,17 @@ static void rank_clocks(struct kv_node *n, uint64_t now_ns)
 {
 	struct node_clock *c = &n->clock;
 	int64_t offsets[NODES_MAX];
-	uint32_t nodes = 1, count = 0, untold = 0, rank;
+	uint32_t nodes = 1, count = 0, rank;
 
 	for (uint32_t i = 0; i < n->peers.count; i++) {
 		const struct node_peer *p = n->peers.list[i];
 
 		nodes += p->net != NULL;
-		untold += p->net && p->clock.untold;
 		if (p->net && p->clock.known)
 			offsets[count++] = p->clock.offset_ns;
 	}
 	qsort(offsets, count, sizeof(offsets[0]), latest_first);
-	c->known = count + untold + 1;
+	c->known = count + 1;
 	c->minority = 2 * c->known < nodes;
 	rank = (uint32_t)u64_min(nodes / 2, count) + 1;
 	c->low_ns = rank <= count ? offsets[rank - 1] : INT64_MIN;
@@ -123,19 +122,11 @@ void kv__clock_hear(struct node_peer *p, uint64_t wall_ns, uint64_t age_ns)
 		rank_and_propose(p->node, now);
 }
 
-void kv__clock_untold(struct node_peer *p)
-{
-	p->clock = (struct peer_clock){.untold = true};
-	if (!p->node->closed)
-		rank_and_propose(p->node, env_mono_ns(p->node->env));
-}
-
 static void ask_peers(struct kv_node *n, const struct kv_time *t)
 {
 	for (uint32_t i = 0; i < n->peers.count; i++) {
 		struct node_peer *p = n->peers.list[i];
-		bool settled = p->clock.known ? agree(p->clock.offset_ns, own_offset(t))
-					      : p->clock.untold;
+		bool settled = p->clock.known && agree(p->clock.offset_ns, own_offset(t));
 
 		if (!settled || !p->probe.heard_ns || t->mono_ns >= p->probe.heard_ns + REFRESH_NS)
 			kv__probe_ask(p);

@@ -16,7 +16,6 @@ struct node_peer;
 /* An offset is a wall clock minus this node's monotonic clock. */
 struct peer_clock {
 	bool known;
-	bool untold; /* its program tells no clock */
 	int64_t offset_ns;
 };
 
@@ -39,7 +38,6 @@ struct node_clock {
 void kv__clock_begin(struct kv_node *n);
 /* The peer's wall clock showed @wall_ns at most @age_ns ago. */
 void kv__clock_hear(struct node_peer *p, uint64_t wall_ns, uint64_t age_ns);
-void kv__clock_untold(struct node_peer *p);
 void kv__clock_applied(struct node_group *g, uint64_t stamp, uint64_t mono_ns);
 struct kv_clock kv__clock_read(void *ctx, struct kv_replica *r, uint32_t members,
 			       const struct kv_time *t);

@@ -38,7 +38,7 @@ struct space_credit { /* what this node knows of a member's disk, also of its ow
 	uint64_t lag;		 /* of `owed`, bytes of entries that it had not received */
 	struct space_wait wait, loan_wait; /* of new data, and of overwrites */
 	bool is_slow; /* writers no longer wait for it */
-	bool untold; /* it has answered without an account */
+	bool untold; /* it has no account: the size of its disk is unknown */
 };
 
 struct space_blocks { /* the ledger of a second disk, which has only the block files */

@@ -5,8 +5,6 @@
  *                         | id of the --data disk u64, if the account is of two disks
  *
  * The offset assumes that both ways take equally long (Cristian, 1989). */
-#include <stdio.h>
-
 #include "base/cover.h"
 #include "base/err.h"
 #include "base/version.h"
@@ -87,14 +85,7 @@ void kv__probe_hear(struct node_peer *p, struct slice answer)
 
 	probe->sent_ns = 0;
 	probe->heard_ns = t.mono_ns;
-	if (kv_envelope_decode(answer, &e) != 0)
-		return;
-	p->credit.untold = e.err == ERR_UNSUPPORTED;
-	if (e.err == ERR_UNSUPPORTED) {
-		snprintf(probe->version, sizeof(probe->version), "older");
-		kv__clock_untold(p);
-	}
-	if (e.err)
+	if (kv_envelope_decode(answer, &e) != 0 || e.err)
 		return;
 	dec_init(&d, e.body);
 	theirs = dec_u64(&d);

@@ -118,11 +118,10 @@ bool kv_is_plain_name(const char *text)
 	return text[0] && strlen(text) < KV_LABEL_SIZE;
 }
 
-/* Only groups with something to say have an entry. Its tag begins neither an account nor a name, so
- * version 0.5 stops reading there. */
+/* Only groups with something to say have an entry. Its tag begins neither an account nor a name. */
 static void encode_doubts(struct buf *out, const struct kv_report *r)
 {
-	for (uint32_t i = 0; kv_has(r->level, KV_FEATURE_KEPT_COPIES) && i < r->group_count; i++) {
+	for (uint32_t i = 0; i < r->group_count; i++) {
 		const struct kv_group_report *g = &r->groups[i];
 
 		if (!g->kept && !g->forked && !g->unconfirmed)
@@ -137,8 +136,7 @@ static void encode_doubts(struct buf *out, const struct kv_report *r)
 
 static bool is_at_doubt(struct dec *d, const struct kv_report *r)
 {
-	return kv_has(r->level, KV_FEATURE_KEPT_COPIES) && r->group_count > 0 && !d->err &&
-	       dec_rest(d).len > 0 && dec_rest(d).p[0] == TAG_DOUBT;
+	return r->group_count > 0 && !d->err && dec_rest(d).len > 0 && dec_rest(d).p[0] == TAG_DOUBT;
 }
 
 static void decode_doubts(struct dec *d, struct kv_report *r)
@@ -157,7 +155,7 @@ static void decode_doubts(struct dec *d, struct kv_report *r)
 /* The optional fields. A later level may append others, also in place of absent ones. */
 static int decode_tail(struct dec *d, struct kv_report *r)
 {
-	if (kv_has(r->level, KV_FEATURE_MARKS) && dec_rest(d).len > 0 && !is_at_doubt(d, r))
+	if (dec_rest(d).len > 0 && !is_at_doubt(d, r))
 		kv_account_decode(d, &r->account);
 	if (r->account.known && dec_rest(d).len > 0 && !is_at_doubt(d, r)) {
 		dec_text(d, r->machine, sizeof(r->machine));
@@ -185,8 +183,6 @@ void kv_report_encode(struct buf *out, const struct kv_report *r)
 	enc_u64(out, r->group_count);
 	for (uint32_t i = 0; i < r->group_count; i++)
 		encode_group(out, &r->groups[i]);
-	if (!kv_has(r->level, KV_FEATURE_MARKS))
-		return;
 	enc_u64(out, r->mark);
 	for (uint32_t i = 0; i < r->group_count; i++)
 		enc_u64(out, r->groups[i].level);
@@ -194,7 +190,7 @@ void kv_report_encode(struct buf *out, const struct kv_report *r)
 		enc_u64(out, r->groups[i].repair);
 	enc_bool(out, r->rebuilds);
 	encode_shards(out, r);
-	for (uint32_t i = 0; kv_has(r->level, KV_FEATURE_COPY_PROGRESS) && i < r->group_count; i++) {
+	for (uint32_t i = 0; i < r->group_count; i++) {
 		enc_u64(out, r->groups[i].to_copy);
 		enc_u64(out, r->groups[i].copy_rate);
 	}
@@ -225,16 +221,14 @@ int kv_report_decode(struct slice in, struct kv_report *out)
 	r.groups = mem_must_alloc(sizeof(*r.groups) * (r.group_count + 1));
 	for (uint32_t i = 0; i < r.group_count; i++)
 		decode_group(&d, &r.groups[i]);
-	if (kv_has(r.level, KV_FEATURE_MARKS)) {
-		r.mark = (uint32_t)dec_u64_max(&d, r.level);
-		for (uint32_t i = 0; i < r.group_count; i++)
-			r.groups[i].level = dec_u32(&d);
-		for (uint32_t i = 0; i < r.group_count; i++)
-			r.groups[i].repair = (enum kv_repair)dec_u64_max(&d, KV_REPAIR_SERVES);
-		r.rebuilds = dec_bool(&d);
-		decode_shards(&d, &r);
-	}
-	for (uint32_t i = 0; kv_has(r.level, KV_FEATURE_COPY_PROGRESS) && i < r.group_count; i++) {
+	r.mark = (uint32_t)dec_u64_max(&d, r.level);
+	for (uint32_t i = 0; i < r.group_count; i++)
+		r.groups[i].level = dec_u32(&d);
+	for (uint32_t i = 0; i < r.group_count; i++)
+		r.groups[i].repair = (enum kv_repair)dec_u64_max(&d, KV_REPAIR_SERVES);
+	r.rebuilds = dec_bool(&d);
+	decode_shards(&d, &r);
+	for (uint32_t i = 0; i < r.group_count; i++) {
 		r.groups[i].to_copy = dec_u64(&d);
 		r.groups[i].copy_rate = dec_u64(&d);
 	}

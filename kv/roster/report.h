@@ -26,14 +26,14 @@ struct kv_group_report {
 	enum kv_repair repair;
 	uint64_t bytes;	 /* of the state, rough */
 	uint64_t copied; /* bytes of a snapshot so far */
-	uint64_t to_copy, copy_rate; /* its remaining bytes, and bytes a second; 0 below level 5 */
+	uint64_t to_copy, copy_rate; /* its remaining bytes, and bytes a second */
 	uint32_t kept;	  /* a node whose copy differs and is kept, this one first; or 0 */
 	bool forked;	  /* that copy is kept because it has another history */
 	bool unconfirmed; /* this copy has yet to compare its tally with a majority */
 
 	/* with KV_HOLDS_STATE */
 	uint64_t epoch, commit, applied;
-	uint32_t level; /* of the epoch; 0 from a program below level 3 */
+	uint32_t level; /* of the epoch */
 	struct kv_members members;
 	bool settled; /* the engine has the beginning of the epoch on disk */
 	bool serving;
@@ -61,18 +61,15 @@ struct kv_shard_report { /* from the leader of its group; all figures are estima
 	uint32_t hot; /* this place has most of the load, and is hot by itself; or KV_NO_PLACE */
 };
 
-/* Version 0.4 skips the account and the machine in a report above its level. So its question,
- * KV_REPORT_ACCOUNT, gets at most that level. Later programs ask with KV_REPORT_WHOLE, and ask
- * again with KV_REPORT_ACCOUNT if a node answers with that level. */
-#define KV_REPORT_WHOLE		"whole"
+#define KV_REPORT_WHOLE "whole" /* without this body, a node of 0.7.0 omits account and machine */
 #define KV_REPORT_ACCOUNT_LEVEL 4u
 
 struct kv_report {
 	uint32_t level; /* the highest that its program speaks */
-	uint32_t mark;	/* the level that its directory needs; 0 from a program below level 3 */
+	uint32_t mark;	/* the level that its directory needs */
 	uint32_t node;
 	uint8_t cluster[KV_CLUSTER_ID_SIZE];
-	uint32_t first_nodes; /* that `init` was given; 0 from a program below level 3 */
+	uint32_t first_nodes; /* that `init` was given */
 	uint64_t boot, uptime_ns;
 	uint64_t roster_version, roster_saved; /* in memory, on disk */
 	uint64_t disk_total, disk_free;	       /* bytes; both 0: not known */
@@ -82,7 +79,7 @@ struct kv_report {
 	uint32_t group_count;
 	struct kv_shard_report *shards; /* of the groups that it leads, ascending; owned */
 	uint32_t shard_count;
-	struct kv_account account;   /* only in answers to those two questions */
+	struct kv_account account;   /* unless the size of its disk is unknown */
 	char machine[KV_LABEL_SIZE]; /* of --machine, or ""; only with an account */
 };
 bool kv_is_plain_name(const char *text); /* fit for a machine or a label: visible ASCII, and short */

@@ -69,7 +69,7 @@ bool kv__returns_with_old_state(const struct node_group *g);
 
 /* ---- node_report.c ---- */
 void kv__report_measure(struct kv_node *n);
-void kv__report_encode(struct kv_node *n, uint32_t level, bool with_account, struct buf *out);
+void kv__report_encode(struct kv_node *n, struct buf *out);
 void kv__estimate_size(struct node_group *g);
 uint64_t kv__group_bytes(const struct node_group *g); /* by the last estimates of all groups */
 uint64_t kv__size_bytes(const struct kv_node *n, const struct engine_size *size); /* likewise */

@@ -126,13 +126,13 @@ static void fill_group(const struct node_group *g, uint64_t now_ns, struct kv_gr
 	}
 }
 
-void kv__report_encode(struct kv_node *n, uint32_t level, bool with_account, struct buf *out)
+void kv__report_encode(struct kv_node *n, struct buf *out)
 {
 	const struct kv_account *account = kv__space_look(n, NS_PER_MS);
 	uint64_t now = env_mono_ns(n->env);
 	double part = kv__stored_part(n);
-	struct kv_report r = {.level = level,
-			      .mark = n->dir.level < level ? n->dir.level : level,
+	struct kv_report r = {.level = KV_LEVEL,
+			      .mark = n->dir.level,
 			      .node = n->cfg.id,
 			      .first_nodes = n->birth.node_count,
 			      .boot = n->boot,
@@ -146,8 +146,7 @@ void kv__report_encode(struct kv_node *n, uint32_t level, bool with_account, str
 	memcpy(r.cluster, n->roster.cluster, sizeof(r.cluster));
 	r.disk_total = n->space.total;
 	r.disk_free = n->space.free;
-	if (with_account)
-		r.account = *account;
+	r.account = *account;
 	snprintf(r.machine, sizeof(r.machine), "%s", n->cfg.machine ? n->cfg.machine : "");
 	r.groups = mem_must_alloc(sizeof(*r.groups) * (r.group_count + 1));
 	for (uint32_t i = 0; i < r.group_count; i++) {

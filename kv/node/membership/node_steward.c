@@ -20,22 +20,13 @@ static void deliver(struct kv_node *n, uint32_t to, uint8_t type, struct slice b
 
 static void on_poll(struct kv_node *n, uint32_t from, struct slice roster)
 {
-	struct node_peer *p = kv__peer(n, from);
-	uint32_t level = KV_LEVEL;
 	struct buf b = BUF_INIT;
 
 	kv__roster_offer(n, roster);
 	n->hint[0] = from;
 	n->membership.polled_ns = n->hint_ns[0] = env_mono_ns(n->env);
 	n->gate.informed_until_ns = n->membership.polled_ns + KV_INFORMED_NS;
-	if (n->cfg.machine && p && !p->credit.account.known && !p->credit.untold) {
-		kv__probe_ask(p); /* a report without the machine's name would mislead the planner */
-		return;
-	}
-	if (p && strncmp(p->probe.version, "0.4.", 4) == 0)
-		level = KV_REPORT_ACCOUNT_LEVEL;
-	/* A controller that tells no account may refuse one. */
-	kv__report_encode(n, level, !p || p->credit.account.known, &b);
+	kv__report_encode(n, &b);
 	deliver(n, from, KV_NODE_REPORT, buf_slice(&b));
 	buf_release(&b);
 }

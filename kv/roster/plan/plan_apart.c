@@ -9,14 +9,6 @@ struct slice plan__domain_name(const struct plan *p, const struct plan_node *n, 
 	return d == KV_MACHINE ? kv_survey_machine(p->survey, listed) : slice_str(listed->label);
 }
 
-/* The programs that tell no account of space know no machines either. */
-static bool is_older(const struct plan *p, uint32_t node)
-{
-	const struct kv_report *r = p->survey->of[node];
-
-	return r && r->disk_total > 0 && !r->account.known;
-}
-
 void plan__draw_domains(struct plan *p)
 {
 	struct slice *names = mem_must_alloc(sizeof(*names) * p->roster->node_count);
@@ -35,9 +27,6 @@ void plan__draw_domains(struct plan *p)
 		}
 	}
 	mem_free(names);
-	for (const struct plan_node *n = p->nodes; n < p->nodes_end; n++)
-		p->mixed |= is_older(p, n->id);
-	p->blind = is_older(p, kv_survey_leader(p->survey, p->roster, 0));
 }
 
 uint32_t plan__sharers(const struct plan *p, const struct kv_members *m, uint32_t at,
@@ -53,7 +42,7 @@ uint32_t plan__sharers(const struct plan *p, const struct kv_members *m, uint32_
 uint32_t plan__clashes(const struct plan *p, const struct kv_members *m, uint32_t at,
 		       const struct plan_node *n)
 {
-	return plan__sharers(p, m, at, n, KV_MACHINE) * (p->blind ? 0 : GROUP_REPLICAS_MAX) +
+	return plan__sharers(p, m, at, n, KV_MACHINE) * GROUP_REPLICAS_MAX +
 	       plan__sharers(p, m, at, n, KV_LABEL);
 }
 
@@ -91,12 +80,10 @@ void kv_plan_find_crowds(const struct kv_roster *r, const struct kv_survey *s,
 {
 	struct plan *p = plan__new(r, s);
 
-	p->blind = false;
 	for (enum kv_domain d = 0; d < KV_DOMAINS; d++) {
 		for (struct plan_group *g = p->groups; g < p->groups_end; g++) {
 			struct kv_crowd c = {.group = g->id, .domain = d};
 
-			c.needs_upgrade = p->mixed && d == KV_MACHINE;
 			g->members =
 				r->groups[g->id].members; /* a move helps only once it is done */
 			if (find_crowd(p, g, &c))

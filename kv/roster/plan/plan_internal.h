@@ -91,8 +91,6 @@ struct plan {
 	double ample;			   /* a disk with this reach is not short of space */
 	struct plan_node *node[NODES_MAX]; /* by id */
 	bool silence;			   /* an active node does not answer */
-	bool mixed;			   /* a node answers that knows no machines */
-	bool blind;			   /* it leads meta: its steps are to be foreseen */
 	bool skips_waits;		   /* all tallies count as confirmed */
 	uint32_t dead;			   /* the dead node that moves under way replace; or 0 */
 };

@@ -83,7 +83,7 @@ bool plan__has_bare_room(const struct plan *p, const struct plan_group *g, const
 {
 	const struct kv_report *r = p->survey->of[n->id];
 	double excess = r ? (double)kv_report_group(r, g->id)->to_copy : 0;
-	bool may_lack = r && r->account.known && kv_has(r->level, KV_FEATURE_TIGHT_COPIES);
+	bool may_lack = r && r->account.known;
 
 	return has_free(p, g, n, (double)g->bytes + excess - (may_lack ? n->doubt / 2 : 0));
 }
@@ -333,7 +333,7 @@ static bool tell_clash(const struct plan *p, const struct replica_at *x, const s
 		       struct kv_step *out)
 {
 	const struct kv_members *m = &x->group->members;
-	bool machine = !p->mixed && shares_less(p, x, to, KV_MACHINE);
+	bool machine = shares_less(p, x, to, KV_MACHINE);
 	enum kv_domain d = machine ? KV_MACHINE : KV_LABEL;
 	struct slice name = plan__domain_name(p, x->node, d);
 
@@ -350,10 +350,7 @@ static bool separate(const struct plan *p, const struct market *k, struct kv_ste
 		if (!g->calm || plan__is_busy(p->node[g->leader]) || !may_clash_less(p, k, x))
 			continue;
 		to = plan__choose(p, g, &g->members, x->at);
-		/* An older node would undo a move for machines whenever it leads meta. */
-		if (!to || (p->mixed && !shares_less(p, x, p->node[to], KV_LABEL)))
-			continue;
-		if (plan__clashes(p, &g->members, x->at, p->node[to]) < x->clashes &&
+		if (to && plan__clashes(p, &g->members, x->at, p->node[to]) < x->clashes &&
 		    move(p, x, to, out))
 			return tell_clash(p, x, p->node[to], out);
 	}

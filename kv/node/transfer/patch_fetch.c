@@ -11,8 +11,7 @@
 
 bool kv__patch_takes(const struct node_group *g)
 {
-	return kv__has(g->node, KV_FEATURE_PATCHES) && copy_may_patch(kv__copy(g)) &&
-	       engine_has_tally(kv_apply_engine(g->apply));
+	return copy_may_patch(kv__copy(g)) && engine_has_tally(kv_apply_engine(g->apply));
 }
 
 /* ---- deciding and moving ---- */

@@ -13,7 +13,6 @@
 
 #define FETCH_TRIES    3u
 #define REST_NS	       (1 * NS_PER_S) /* after a failure, before the core may ask again */
-#define REST_FULL_NS   (6 * NS_PER_S) /* the same if an old source's state did not fit */
 #define SILENT_NS      (2 * NS_PER_S) /* of a source: then another one that offers itself is better */
 #define LACKS_NS       (3 * NS_PER_S) /* a core that is behind the log says so again within this */
 #define NOTICE_NS      (1 * NS_PER_S) /* and so soon after a start */
@@ -23,7 +22,7 @@
 #define EXCESS_NS      (60 * NS_PER_S) /* a low estimate is remembered so long, */
 #define EXCESS_COPIES  16u	       /* plus so many times the failed copy's duration */
 
-static_assert(REST_FULL_NS + LACKS_NS < SPACE_LACKS_NS, "a resting member still counts as full");
+static_assert(REST_NS + LACKS_NS < SPACE_LACKS_NS, "a resting member still counts as full");
 
 static void log_end(const struct snapshot_fetch *f, int err)
 {
@@ -126,15 +125,6 @@ static int catch_up(struct snapshot_fetch *f)
 	return 0;
 }
 
-/* For each offer, a source below level 4 may read all of the group's data, and applies no entry
- * meanwhile. A full member that asked every two seconds could stall it. */
-static uint64_t rest_after(const struct node_group *g, int err)
-{
-	bool full = err == ERR_NOSPACE && !is_learner(g);
-
-	return full && !kv__has(g->node, KV_FEATURE_QUICK_RETRIES) ? REST_FULL_NS : REST_NS;
-}
-
 /* The planner must hear that the estimate was too low, or it would order the same copy again. */
 static void note_excess(const struct snapshot_fetch *f)
 {
@@ -166,7 +156,7 @@ static void fetch_main(void *arg)
 	if (g->membership.no_room)
 		note_excess(f);
 	if (err && !f->canceled && f->goal == FETCH_CATCH_UP)
-		g->transfer.fetch_after_ns = env_mono_ns(n->env) + rest_after(g, err);
+		g->transfer.fetch_after_ns = env_mono_ns(n->env) + REST_NS;
 	g->transfer.silent = err && f->canceled == FETCH_GAVE_WAY ? f->from : 0;
 	g->transfer.fetch = NULL;
 	mem_free(f);
@@ -282,8 +272,7 @@ bool kv__learner_lacks_log(const struct node_group *g)
 	uint64_t now = env_mono_ns(n->env);
 	struct paxos_status s;
 
-	if (!kv__has(n, KV_FEATURE_EARLY_COPIES) || n->roster.groups[g->id].move != KV_MOVE_COPYING ||
-	    !is_learner(g))
+	if (n->roster.groups[g->id].move != KV_MOVE_COPYING || !is_learner(g))
 		return false;
 	kv_replica_status(g->replica, now, &s);
 	return !s.member && (g->transfer.fetch || now - n->started_ns < NOTICE_NS ||

@@ -188,30 +188,6 @@ static bool make_room(struct kv_node *n, const struct node_group *g, uint32_t pe
 	return best != NULL;
 }
 
-/* A controller of version 0.5 knows no kept copies, and relies on the source to hold the move up. */
-static bool move_drops_rival(const struct node_group *g)
-{
-	static struct logger_limit limit;
-	const struct kv_roster_group *listed = &g->node->roster.groups[g->id];
-
-	if (kv_has(g->node->dir.level, KV_FEATURE_KEPT_COPIES) || listed->move != KV_MOVE_COPYING)
-		return false;
-	for (uint32_t i = 0; i < listed->members.count; i++) {
-		uint32_t id = listed->members.ids[i];
-		const struct kv_roster_node *n = kv_roster_node(&g->node->roster, id);
-
-		if (!n || n->state > KV_NODE_DRAINING || kv_members_have(&listed->target, id) ||
-		    !dispute_has_rival(&g->repair.copy.dispute, id))
-			continue;
-		logger_write_limited(&limit, 1, LOG_WARN_,
-				     "group=%u: the copy on node %u differs, and does not move: "
-				     "see `paxfs health`",
-				     g->id, id);
-		return true;
-	}
-	return false;
-}
-
 /* A learner copies from the leader, which alone can slow the writers. */
 static enum kv_source_verdict check_learner(struct node_group *g, uint32_t peer)
 {
@@ -225,7 +201,7 @@ static enum kv_source_verdict check_learner(struct node_group *g, uint32_t peer)
 		return KV_SOURCE_ASK_LEADER;
 	if (s.epoch < listed->epoch || engine_applied(kv_apply_engine(g->apply)) < s.epoch_slot)
 		return KV_SOURCE_ASK_LATER; /* a state of an earlier epoch is of no use to it */
-	return move_drops_rival(g) ? KV_SOURCE_ASK_LATER : KV_SOURCE_OFFERS;
+	return KV_SOURCE_OFFERS;
 }
 
 /* Members get a state one at a time, so that the group has its second sound replica soon. */

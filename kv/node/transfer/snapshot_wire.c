@@ -26,8 +26,6 @@ enum kv_source_verdict kv_source_verdict_decode(int err)
 {
 	enum kv_source_verdict verdict = KV_SOURCE_OFFERS;
 
-	if (err == ERR_PROTO) /* 0.4.0 and older cannot decode the wish for a patch */
-		return KV_SOURCE_ONLY_WHOLE;
 	while (verdict < KV_SOURCE_FAILED && verdict_codes[verdict] != err)
 		verdict++;
 	return verdict;

@@ -23,7 +23,6 @@ static void verdicts_keep_their_released_codes(void)
 		CHECK_ERR(kv_source_verdict_encode(released[i].verdict), released[i].code);
 		CHECK_INT_EQ(kv_source_verdict_decode(released[i].code), released[i].verdict);
 	}
-	CHECK_INT_EQ(kv_source_verdict_decode(ERR_PROTO), KV_SOURCE_ONLY_WHOLE);
 	CHECK_INT_EQ(kv_source_verdict_decode(ERR_TIMEOUT), KV_SOURCE_FAILED);
 }
 

@@ -136,13 +136,11 @@ void kv_scrub_command_encode(struct buf *out, const struct kv_scrub_command *c)
 	kv_scrub_encode(out, &c->record);
 	enc_u64(out, c->limit);
 	enc_u64(out, c->stop);
-	if (c->counts || c->record.witnesses.count > 0 || c->record.last.known)
+	if (c->counts || c->record.last.known)
 		enc_bool(out, c->counts);
-	for (uint32_t i = 0; i < c->record.witnesses.count; i++)
-		enc_u64(out, c->record.witnesses.nodes[i]);
 	if (!c->record.last.known)
 		return;
-	enc_u64(out, 0); /* no node has this id, so it ends the witnesses */
+	enc_u64(out, 0); /* ends a list of nodes, which is empty since 0.8.0 */
 	enc_u64(out, c->record.last.bytes);
 	notes_encode(out, c->record.last.notes, c->record.last.note_count);
 }
@@ -150,17 +148,11 @@ void kv_scrub_command_encode(struct buf *out, const struct kv_scrub_command *c)
 static void tail_decode(struct dec *d, struct kv_scrub *out)
 {
 	while (!d->err && dec_rest(d).len > 0 && !out->last.known) {
-		uint32_t node = node_decode(d);
-
-		if (node == 0) {
-			out->last.known = true;
-			out->last.bytes = dec_u64(d);
-			out->last.note_count = notes_decode(d, out->last.notes);
-		} else if (out->witnesses.count < GROUP_REPLICAS_MAX) {
-			out->witnesses.nodes[out->witnesses.count++] = node;
-		} else {
-			dec_fail(d);
-		}
+		if (node_decode(d) != 0) /* stored commands of 0.5.0 to 0.7.0 list witnesses here */
+			continue;
+		out->last.known = true;
+		out->last.bytes = dec_u64(d);
+		out->last.note_count = notes_decode(d, out->last.notes);
 	}
 }
 

@@ -37,11 +37,6 @@ struct kv_scrub_note { /* about one replica */
 	bool stopped; /* once in a scrub at most */
 };
 
-struct kv_scrub_witnesses { /* level 5: the members when an open dispute began */
-	uint32_t count;
-	uint32_t nodes[GROUP_REPLICAS_MAX];
-};
-
 struct kv_scrub_result { /* level 6: while a scrub runs, what the one before it found */
 	bool known;
 	uint64_t bytes;
@@ -60,7 +55,6 @@ struct kv_scrub { /* zeros: there never was one. Times are of the leaders' wall 
 	uint32_t suspect;     /* while it runs: a node whose copy the one before left damaged; or 0 */
 	uint32_t note_count;
 	struct kv_scrub_note notes[KV_SCRUB_NOTES_MAX];
-	struct kv_scrub_witnesses witnesses; /* encoded only in the command */
 	struct kv_scrub_result last;	     /* likewise */
 };
 void kv_scrub_encode(struct buf *out, const struct kv_scrub *s);

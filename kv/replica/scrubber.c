@@ -100,7 +100,6 @@ static void begin(struct kv_scrub *r, uint64_t wall_ns)
 			       .first_ns = r->first_ns ? r->first_ns : wall_ns,
 			       .ended_ns = r->ended_ns,
 			       .complete_ns = r->complete_ns,
-			       .witnesses = r->witnesses,
 			       .suspect = kv_scrub_damaged(r)};
 }
 
@@ -116,8 +115,6 @@ static void end(struct kv_scrub *r, uint64_t wall_ns)
 	r->ended_ns = wall_ns;
 	if (complete)
 		r->complete_ns = wall_ns;
-	if (!has_open_notes(r))
-		r->witnesses.count = 0;
 }
 
 /* ---- counting votes ---- */
@@ -339,17 +336,6 @@ static void convict(struct kv_scrubber *s, const struct tally *t, uint64_t now_n
 	}
 }
 
-/* For leaders of version 0.5, which replace a copy if most witnesses outvote it. */
-static void call_witnesses(struct kv_scrubber *s, const struct paxos_status *p)
-{
-	struct kv_scrub_witnesses *w = &s->next.record.witnesses;
-
-	if (w->count > 0 || !kv_has(p->level, KV_FEATURE_TALLY_VOTES) || !has_dispute(&s->next.record))
-		return;
-	for (; w->count < s->voter_count; w->count++)
-		w->nodes[w->count] = s->voters[w->count].node;
-}
-
 static bool precedes(const struct kv_scrub_place *a, const struct kv_scrub_place *b)
 {
 	if (a->table != b->table)
@@ -399,7 +385,6 @@ static void judge(struct kv_scrubber *s, const struct kv_scrubber_facts *f)
 	} else if (!needs_count(s, &t, f->status->level) &&
 		   (!needs_second_check(s, &t) || s->tries > 2 * KV_SCRUB_TRIES)) {
 		convict(s, &t, f->mono_ns);
-		call_witnesses(s, f->status);
 		s->next.counts = false;
 		if (!s->next.stop)
 			advance(s, &t, f);

@@ -94,10 +94,8 @@ void wal_submit(struct wal *w);
 bool wal_is_slow(const struct wal *w);
 /* Another record will soon follow the last one, so a slow disk waits a moment for it. */
 void wal_expect_sibling(struct wal *w);
-/* From now on, a slow disk syncs cells and records at the same time. Older programs would take the
- * torn cells of such a batch for damage. */
-void wal_allow_overlap(struct wal *w);
-/* Is the last batch such a one? A start could then not tell damage of its cells from a torn write. */
+/* A slow disk syncs cells and records at the same time. Is the last batch such a one? A start could
+ * then not tell damage of its cells from a torn write. */
 bool wal_wants_confirm(const struct wal *w);
 void wal_confirm(struct wal *w); /* appends and submits a batch that proves all before it */
 

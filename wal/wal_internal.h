@@ -167,7 +167,6 @@ struct wal {
 	_Atomic uint64_t write_since_ns; /* 0: no write in progress */
 	_Atomic uint64_t usual_ns;	 /* of a batch's write; near the median */
 	_Atomic uint64_t early_batch;	 /* the last one that was written beside its cells */
-	_Atomic bool may_overlap;
 	uint64_t slow_ns;
 	bool threads;
 	pthread_t writer, helper;

@@ -166,11 +166,9 @@ static bool take(struct kv_node *n, struct node_conn *c, const struct kv_chain_f
 	return true;
 }
 
-/* Below the level, the node treats the new frames as unknown calls, as an older program does. */
 bool kv__chain_takes(struct kv_node *n, struct node_conn *c, const struct net_frame *f)
 {
-	if (!is_for_chain(c, f) || f->flags & NET_FLAG_REPLY || !n->connected ||
-	    !kv__has(n, KV_FEATURE_PUSHES))
+	if (!is_for_chain(c, f) || f->flags & NET_FLAG_REPLY || !n->connected)
 		return false;
 	return take(n, c,
 		    &(struct kv_chain_frame){c->id, f->id, f->flags, f->type, f->body,

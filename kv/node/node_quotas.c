@@ -78,15 +78,14 @@ const struct kv_volumes *kv_node_last_volumes(const struct kv_node *n)
 	return n->quotas.last;
 }
 
-/* The node's mark counts, because a new group begins at level 3 and may get a full volume. */
+/* No epoch's level counts, because a new group begins at level 3 and may get a full volume. */
 int kv__quotas_judge(void *ctx, struct slice command, uint32_t *verdict)
 {
 	const struct kv_node *n = ctx;
 
 	if (!n->quotas.any_full)
 		return 0;
-	return tsm_command_judge(command, n->quotas.full,
-				 kv__has(n, KV_FEATURE_QUOTA_VERDICTS) ? verdict : NULL);
+	return tsm_command_judge(command, n->quotas.full, verdict);
 }
 
 /* ---- the controller ---- */
@@ -227,7 +226,7 @@ static void control_main(struct kv_node *n, struct kv_client *c)
 
 void kv__quotas_tend(struct kv_node *n)
 {
-	if (n->cfg.quotas && kv__has(n, KV_FEATURE_QUOTAS) && leads_meta(n))
+	if (n->cfg.quotas && leads_meta(n))
 		kv__chore_start(n, &n->quotas.chore, control_main);
 }
 

@@ -162,13 +162,13 @@ int tsm_command_judge(struct slice command, const uint8_t full[VOLUME_IDS], uint
 	/* A client does not know which of the files that it deletes other mounts hold open. */
 	if ((g.fits && !(g.written & TSM_FULL_STAGING)) || (g.grace && g.written == TSM_FULL_BYTES))
 		return 0;
-	if (g.exceeds || (verdict && g.adopts))
+	if (g.exceeds || g.adopts)
 		return ERR_QUOTA;
 	if (!(g.written & TSM_FULL_BYTES))
 		return 0;
-	if (verdict && g.stages && !g.commits)
+	if (g.stages && !g.commits)
 		return g.written & TSM_FULL_STAGING ? ERR_QUOTA : 0;
-	if (!verdict || g.several) /* the execution keeps only one sum */
+	if (g.several) /* the execution keeps only one sum */
 		return ERR_QUOTA;
 	*verdict |= TSM_AT_QUOTA;
 	return 0;

@@ -40,7 +40,7 @@ void tsm_read_freeing(struct buf *out, uint32_t volume);
 #define TSM_NO_SPACE 32u /* at all, with ERR_NOSPACE */
 
 /* ERR_QUOTA: a client's @command adds to a volume that is @full of that. If only its execution can
- * tell, *@verdict gets TSM_AT_QUOTA; with @verdict NULL, that is ERR_QUOTA, too. */
+ * tell, *@verdict gets TSM_AT_QUOTA. */
 int tsm_command_judge(struct slice command, const uint8_t full[VOLUME_IDS], uint32_t *verdict);
 bool tsm_command_intends(struct slice command, enum intent intent);
 uint32_t tsm_command_verdict(struct slice command);

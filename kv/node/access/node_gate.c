@@ -473,8 +473,7 @@ bool kv__gate_refuses_older(struct kv_node *n, const struct kv_caller *c,
 	static struct logger_limit limit;
 	const struct node_conn *conn = kv__conn_of(n, c);
 
-	if (!conn || conn->gate.speaks_level_8 || !kv__has(n, KV_FEATURE_NEAR_STRIPES) ||
-	    is_harmless(c->type, q))
+	if (!conn || conn->gate.speaks_level_8 || is_harmless(c->type, q))
 		return false;
 	if (c->type != KV_LEASED)
 		logger_write_limited(&limit, 1, LOG_WARN_,

@@ -20,7 +20,7 @@ uint32_t kv__passes_now_s(struct kv_node *n)
 /* Dates share their list with the adopted sessions. */
 static bool keeps_dates(const struct kv_node *n)
 {
-	return kv__has(n, KV_FEATURE_EXPIRY) && n->roster.access.door == KV_DOOR_CLOSED &&
+	return n->roster.access.door == KV_DOOR_CLOSED &&
 	       n->roster.access.adopted_count <= KV_ADOPTED_MAX - KV_PASSES_MAX;
 }
 
@@ -34,23 +34,14 @@ int kv__passes_date(struct kv_node *n, struct kv_access *next, uint32_t lifetime
 	uint32_t now_s = kv__passes_now_s(n) + 1; /* rounded up: no token expires early */
 
 	if (lifetime_s && !keeps_dates(n))
-		return msg_set(m, ERR_CONDITION, "tokens cannot expire: %s",
-			       !kv__has(n, KV_FEATURE_EXPIRY)
-				       ? "first run `paxfs upgrade --finish`"
-				       : "the store was closed with too many mounts");
+		return msg_set(m, ERR_CONDITION,
+			       "tokens cannot expire: the store was closed with too many mounts");
 	for (uint32_t i = 0; i < next->pass_count; i++) {
 		struct kv_pass *p = &next->passes[i];
 
 		if (p->withholds && p->number > n->roster.access.last_number &&
 		    !kv__has(n, KV_FEATURE_READER_HOLDS))
 			return kv_feature_refuse(KV_FEATURE_READER_HOLDS, ERR_CONDITION, m);
-		if (p->mirror && !kv__has(n, KV_FEATURE_MIRROR_ROLE))
-			return kv_feature_refuse(KV_FEATURE_MIRROR_ROLE, ERR_CONDITION, m);
-		if (p->tenancy.count && !kv__has(n, KV_FEATURE_TENANTS))
-			return kv_feature_refuse(KV_FEATURE_TENANTS, ERR_CONDITION, m);
-		/* Older mounts, backups and repairs trust every record, and level 8 shuts them out. */
-		if (p->tenancy.writes && !kv__has(n, KV_FEATURE_WRITERS))
-			return msg_set(m, ERR_CONDITION, KV_ADVICE_WRITERS);
 		if ((p->mirror || p->withholds) &&
 		    next->adopted_count > KV_ADOPTED_MAX - 2 * KV_PASSES_MAX)
 			return msg_set(m, ERR_CONDITION, "the store was closed with too many mounts");

@@ -118,8 +118,6 @@ static int take_step(struct request *x)
 
 	if (n->roster.access.door != KV_DOOR_CLOSED || !n->gate.keys.cluster_secret)
 		return msg_set(&x->m, ERR_CONDITION, "it has no cluster key yet");
-	if (!kv__has(n, KV_FEATURE_ROTATION))
-		return kv_feature_refuse(KV_FEATURE_ROTATION, ERR_CONDITION, &x->m);
 	switch (x->q.step) {
 	case KV_ROTATE_LOOK:
 		return in_force ? 0 : msg_set(&x->m, ERR_STALE, "it obeys another key: try again");

@@ -107,8 +107,6 @@ static int give_up(struct kv_node *n, const struct kv_caller *c, struct dec *d)
 
 	if (err || dec_end(d) != 0)
 		return err ? err : ERR_PROTO;
-	if (!kv__has(n, KV_FEATURE_LOST_BLOCKS))
-		return ERR_LEVEL;
 	planned = *kv__copy(g);
 	planned.is.halted = planned.is.salvaged = has_dead || planned.is.halted;
 	if (!copy_may_mend(&planned) || n->job_calls >= KV_JOB_CALLS_MAX)

@@ -69,8 +69,7 @@ void kv__copy_report(const struct node_group *g, struct kv_group_report *out)
 
 	out->kept = copy_may_drop(c) ? dispute_first_rival(&c->dispute) : g->node->cfg.id;
 	CHECK(out->kept < NODES_MAX);
-	out->unconfirmed = kv__has(g->node, KV_FEATURE_TALLIES) && c->is.held && c->is.applied > 0 &&
-			   c->is.condition == COPY_SOUND &&
+	out->unconfirmed = c->is.held && c->is.applied > 0 && c->is.condition == COPY_SOUND &&
 			   engine_tally_state(engine_of(g)) != TALLY_TRUSTED;
 }
 

@@ -147,7 +147,6 @@ static void start(void)
 	cfg.cells = w.cells;
 	w.logged = w.damaged = 0;
 	CHECK_OK(wal_open(&cfg, replay, NULL, &w.wal, NULL));
-	wal_allow_overlap(w.wal);
 	CHECK_OK(cell_store_start(w.cells, NULL));
 	cell_store_tend(w.cells, UINT64_MAX, CELL_TRIM_NONE);
 	if (!wal_wants_confirm(w.wal) || stats().logged != w.logged + BLOCKS) /* of a torn record */

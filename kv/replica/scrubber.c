@@ -62,14 +62,6 @@ static bool has_open_notes(const struct kv_scrub *r)
 	return false;
 }
 
-static bool has_dispute(const struct kv_scrub *r)
-{
-	for (uint32_t i = 0; i < r->note_count; i++)
-		if (r->notes[i].fault == KV_SCRUB_DISPUTED || kv_scrub_note_is_kept(&r->notes[i]))
-			return true;
-	return false;
-}
-
 /* ---- the beginning and the end of a scrub ---- */
 
 static bool is_due(const struct kv_scrubber *s, const struct kv_scrubber_facts *f)

@@ -474,10 +474,12 @@ void kv__scrub_request(struct kv_node *n, const struct kv_caller *c, struct slic
 	struct buf b = BUF_INIT;
 	bool recount = slice_eq(body, slice_str(KV_SCRUB_RECOUNT));
 	bool tallies = recount || slice_eq(body, slice_str(KV_SCRUB_TALLIES));
-	int err = ERR_NOT_READY;
+	int err = n->has_layout ? 0 : ERR_NOT_READY;
 
-	if (n->has_layout)
-		err = tallies ? kv__tally_request(n, recount, &b) : take_requests(n, body);
+	if (!err && tallies)
+		kv__tally_request(n, recount, &b);
+	else if (!err)
+		err = take_requests(n, body);
 	for (uint32_t i = 0; !err && !tallies && i < n->group_count; i++) {
 		const struct node_group *g = n->list[i];
 

@@ -45,7 +45,7 @@ void kv__tally_vote(struct node_group *g, uint32_t from, const struct kv_scrub_v
 void kv__tally_withdraw(struct node_group *g); /* its votes, and so the disputes about it */
 void kv__tally_meet(struct node_group *g, const struct paxos_message *m); /* before the core does */
 bool kv__tally_may_retire(const struct node_group *g); /* a majority has had its chance to object */
-int kv__tally_request(struct kv_node *n, bool recount, struct buf *answer); /* ERR_LEVEL */
+void kv__tally_request(struct kv_node *n, bool recount, struct buf *answer);
 void kv__tally_free(struct kv_node *n); /* after the threads have ended */
 
 #endif

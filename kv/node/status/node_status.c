@@ -15,7 +15,7 @@ struct status_wait {
 	struct kv_caller caller;
 	struct env_timer timer;
 	uint32_t jobs; /* that will still come back */
-	bool answered, with_leases, with_access;
+	bool answered;
 };
 
 uint64_t kv_resident_bytes(void)
@@ -173,9 +173,8 @@ static void answer(struct status_wait *w)
 	env_timer_cancel(n->env, &w->timer);
 	wal_stats_get(n->wal, &ws);
 	fill_node(n, &ws, &s);
-	if (w->with_leases)
-		fill_leases(n, &s);
-	s.has_access = w->with_access;
+	fill_leases(n, &s);
+	s.has_access = true;
 	s.door = (uint8_t)n->gate.stance.door;
 	memcpy(s.refused, n->gate.refused, sizeof(s.refused));
 	s.groups = mem_must_alloc(sizeof(*s.groups) * (n->group_count + 1));
@@ -254,8 +253,6 @@ void kv__status_request(struct kv_node *n, const struct kv_caller *c, struct sli
 	n->status.count++;
 	w->node = n;
 	w->caller = *c;
-	w->with_access = slice_eq(body, slice_str(KV_STATUS_ACCESS));
-	w->with_leases = w->with_access || slice_eq(body, slice_str(KV_STATUS_LEASES));
 	w->timer.fire = on_timer;
 	TAILQ_INSERT_TAIL(&n->status.waits, w, link);
 	if (!slice_eq(body, slice_str(KV_STATUS_SPACE)))

@@ -430,55 +430,20 @@ bool kv__gate_passes(struct kv_node *n, struct node_conn *c, const struct net_fr
 	return true;
 }
 
-/* ---- clients that would misread near stripes ---- */
-
-static int only_reads_version(void *ctx, const struct txn_mini *m)
-{
-	(void)ctx;
-	return m->read_count == 1 && m->reads[0].kind == TXN_GET &&
-			       key_kind(m->reads[0].key) == FS_KIND_SYSTEM
-		       ? 0
-		       : ERR_WIRE_VERSION;
-}
-
-static int reads_counter(void *ctx, const struct txn_mini *m)
-{
-	bool *yes = ctx;
-	struct buf key = BUF_INIT;
-
-	kv_meta_key(&key, KV_KEY_INODES);
-	*yes = m->read_count > 0 && slice_eq(m->reads[0].key, buf_slice(&key));
-	buf_release(&key);
-	return 0;
-}
-
-/* Such a client may read the file system's version, so that it can tell its user what is wrong. Meta
- * holds no file, but a mirror would give its standby the inode counter without the level. */
-static bool is_harmless(uint8_t type, const struct kv_group_request *q)
-{
-	bool is_counter = false;
-
-	if (q->group != 0)
-		return type == KV_READ && !tsm_read_is_pinned(q->body) &&
-		       tsm_part_show(q->body, only_reads_version, NULL) == 0;
-	if (type == KV_READ)
-		(void)tsm_part_show(q->body, reads_counter, &is_counter);
-	return !is_counter;
-}
+/* ---- clients of 0.6 or older, which would misread the store ---- */
 
 /* After ERR_UNSUPPORTED, the client asks again without a lease. */
-bool kv__gate_refuses_older(struct kv_node *n, const struct kv_caller *c,
-			    const struct kv_group_request *q)
+bool kv__gate_refuses_older(struct kv_node *n, const struct kv_caller *c)
 {
 	static struct logger_limit limit;
 	const struct node_conn *conn = kv__conn_of(n, c);
 
-	if (!conn || conn->gate.speaks_level_8 || is_harmless(c->type, q))
+	if (!conn || conn->gate.speaks_level_8)
 		return false;
 	if (c->type != KV_LEASED)
 		logger_write_limited(&limit, 1, LOG_WARN_,
-				     "refused the client at %s: it runs paxfs 0.6 or older, which would "
-				     "misread this file system; upgrade it", net_conn_remote(conn->net));
+				     "refused the client at %s: it runs paxfs 0.6 or older; upgrade it",
+				     net_conn_remote(conn->net));
 	kv__answer(n, c, c->type == KV_LEASED ? ERR_UNSUPPORTED : ERR_WIRE_VERSION, 0,
 		   (struct slice){0});
 	return true;

@@ -73,8 +73,7 @@ uint32_t kv__gate_capacity(const struct kv_node *n, bool with_spare); /* in conn
 void kv__gate_open(struct kv_node *n, struct node_conn *c);
 bool kv__gate_passes(struct kv_node *n, struct node_conn *c, const struct net_frame *f);
 /* True: the call is answered, because its client is too old for the store's level. */
-bool kv__gate_refuses_older(struct kv_node *n, const struct kv_caller *c,
-			    const struct kv_group_request *q);
+bool kv__gate_refuses_older(struct kv_node *n, const struct kv_caller *c);
 bool kv__gate_has_room(struct kv_node *n, struct node_conn *c); /* for an answer; else it ends @c */
 void kv__gate_follow(struct kv_node *n); /* roster or keys have changed */
 void kv__gate_tell(struct kv_node *n, struct node_conn *c, struct slice roster); /* to an intro */

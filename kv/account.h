@@ -21,7 +21,7 @@ static inline bool kv_need_is_new(enum kv_need need)
 }
 
 struct kv_account {
-	bool known;	   /* false: a released program, or a disk of unknown size. The rest is zero */
+	bool known;	   /* false: the disk's size is unknown, and the rest is zero */
 	bool exhausted;	   /* it cannot keep what it has promised, and counts as down in all groups */
 	bool freeing;	   /* deleted data is being freed: `writable` is about to grow */
 	uint64_t disk;	   /* the same for the nodes that share a file system */

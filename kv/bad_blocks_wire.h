@@ -1,5 +1,5 @@
 /* The bodies of KV_SCRUB that concern unreadable blocks. For a group, only a member with a state
- * answers; other nodes give ERR_NO_GROUP. Those up to 0.6.0 give ERR_PROTO. */
+ * answers; other nodes give ERR_NO_GROUP. */
 #ifndef PAXFS_KV_BAD_BLOCKS_WIRE_H
 #define PAXFS_KV_BAD_BLOCKS_WIRE_H
 

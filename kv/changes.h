@@ -10,7 +10,6 @@
  * may run side by side. After an error the pager has no items, and the call can be repeated.
  * Errors are those of a read, and:
  *   ERR_STALE        a snapshot is gone
- *   ERR_UNSUPPORTED  the node runs 0.5.0 or older
  */
 #ifndef PAXFS_KV_CHANGES_H
 #define PAXFS_KV_CHANGES_H

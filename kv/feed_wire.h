@@ -1,7 +1,6 @@
 /* The feed of changes (docs/internals/watchers.md): the bodies of its calls. Pure.
  *
- * A call is a KV_WATCH whose body begins with KV_FEED_TAG. A released node answers ERR_PROTO. It would
- * count a new type of frame as a refused access.
+ * A call is a KV_WATCH whose body begins with KV_FEED_TAG.
  *
  *   KV_FEED_POLL     -> is_reset | cursor | {kind | key}*
  *   KV_FEED_FOLLOW   -> the group's leader, once it is another one than `leader`

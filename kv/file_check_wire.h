@@ -1,5 +1,4 @@
-/* Two bodies of KV_SCRUB that concern a node's log and small files -> kv_file_check. Nodes before
- * 0.6.0 answer ERR_PROTO. */
+/* Two bodies of KV_SCRUB that concern a node's log and small files -> kv_file_check. */
 #ifndef PAXFS_KV_FILE_CHECK_WIRE_H
 #define PAXFS_KV_FILE_CHECK_WIRE_H
 

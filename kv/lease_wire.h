@@ -67,9 +67,7 @@ int kv_news_decode(struct slice in, struct kv_news *out); /* ERR_PROTO */
 struct kv_wish {	      /* what the client wants to be told; names bring their inodes along */
 	struct slice key, to; /* an empty `to`: only the key */
 	uint32_t limit;	      /* keys of a range */
-	/* Only so many of them bring their inodes; 0: all. An older node takes this for a malformed wish
-	 * behind this one: it tells all inodes, and ignores later wishes. */
-	uint32_t inodes;
+	uint32_t inodes; /* only so many of them bring their inodes; 0: all */
 	uint64_t object; /* filled by kv_wish_next */
 };
 void kv_wish_encode(struct buf *out, const struct kv_wish *w);

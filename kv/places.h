@@ -1,8 +1,6 @@
 /* A client asks what a place weighs before it adds a file there (fs/names/SPREAD.md). The question
  * takes no lock and disturbs no claim. It is the body of a KV_READ:
  *   KV_WEIGHT_TAG u8 | place be16 -> KV_WEIGHT_TAG u8 | bytes be64
- * A released node answers that the read is malformed. It would count a new type of frame as a
- * refused access.
  */
 #ifndef PAXFS_KV_PLACES_H
 #define PAXFS_KV_PLACES_H
@@ -15,8 +13,8 @@
 
 struct kv_client;
 
-/* The leader's estimate of the bytes in @place. ERR_UNSUPPORTED from a node of 0.5.0 or older;
- * ERR_TIMEOUT after 5 s; else errors as of a read. Blocks the calling fiber. */
+/* The leader's estimate of the bytes in @place. ERR_TIMEOUT after 5 s; else errors as of a read.
+ * Blocks the calling fiber. */
 int kv_client_weigh(struct kv_client *c, uint16_t place, uint64_t *bytes);
 
 #endif

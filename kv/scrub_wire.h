@@ -59,8 +59,8 @@ struct kv_scrub { /* zeros: there never was one. Times are of the leaders' wall 
 };
 void kv_scrub_encode(struct buf *out, const struct kv_scrub *s);
 void kv_scrub_decode(struct dec *d, struct kv_scrub *out);
-/* A group's part of the answer to KV_SCRUB: @s, and then s->last as the record of an ended scrub.
- * Released commands skip the second record, because its number is lower. */
+/* A group's part of the answer to KV_SCRUB: @s, and then s->last as the record of an ended scrub,
+ * which has a lower number. */
 void kv_scrub_answer_encode(struct buf *out, uint32_t group, const struct kv_scrub *s);
 bool kv_scrub_note_is_damage(const struct kv_scrub_note *n); /* that is not known to be repaired */
 bool kv_scrub_note_is_kept(const struct kv_scrub_note *n);   /* it is outvoted, but not replaced */
@@ -76,7 +76,7 @@ struct kv_scrub_command { /* CHECK */
 	struct kv_scrub record; /* replaces the group's */
 	uint64_t limit;		/* each member checks so many bytes from record.at on; 0: none */
 	uint32_t stop;		/* the replica on this node is damaged; or 0 */
-	bool counts; /* level 5: each member first compares all its keys with its tally */
+	bool counts; /* each member first compares all its keys with its tally */
 };
 bool kv_scrub_is_command(struct slice bytes);
 void kv_scrub_command_encode(struct buf *out, const struct kv_scrub_command *c);
@@ -88,9 +88,9 @@ enum kv_vote_kind {
 	KV_VOTE_UNREADABLE,
 	KV_VOTE_DIGEST,
 	KV_VOTE_MENDED,	 /* level 5: it has mended what the check met, and needs another check */
-	KV_VOTE_TALLY,	 /* level 5, to all members: it has only the tally */
-	KV_VOTE_COMPARE, /* level 5: it asks the leader for a CHECK, and has no id */
-	KV_VOTE_DIFFERS, /* level 6, no id: a majority has outvoted the receiver's copy */
+	KV_VOTE_TALLY,	 /* to all members: it has only the tally */
+	KV_VOTE_COMPARE, /* it asks the leader for a CHECK, and has no id */
+	KV_VOTE_DIFFERS, /* no id: a majority has outvoted the receiver's copy */
 };
 
 struct kv_scrub_vote { /* KV_NODE_VOTE. NONE abstains; BUSY says that another will follow */
@@ -107,7 +107,7 @@ struct kv_scrub_vote { /* KV_NODE_VOTE. NONE abstains; BUSY says that another wi
 void kv_scrub_vote_encode(struct buf *out, const struct kv_scrub_vote *v);
 int kv_scrub_vote_decode(struct slice in, struct kv_scrub_vote *out); /* ERR_PROTO */
 
-/* Two more bodies of KV_SCRUB, of level 5 -> kv_copy_tally*. No number begins with their first
+/* Two more bodies of KV_SCRUB -> kv_copy_tally*. No number begins with their first
  * byte. */
 #define KV_SCRUB_TALLIES "\301tallies"
 #define KV_SCRUB_RECOUNT "\301recount"

@@ -15,7 +15,7 @@ struct kv_volume {
 	struct volume_size quota; /* 0: no limit */
 	uint64_t creator;	  /* a session */
 	uint64_t version;	  /* of the record */
-	bool had_writer;	  /* a tenant may have forged its records; released programs drop this */
+	bool had_writer;	  /* a tenant may have forged its records; 0.7.0 drops this */
 	struct volume_size used;
 	struct volume_size deleted; /* kv_volume_ask: in the counters, but not in `used` */
 	uint64_t changes; /* with `used`, equal in two sums if no size has changed between them */

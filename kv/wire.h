@@ -22,7 +22,7 @@ enum kv_frame {
 	/* one-way, leader to a client that has sent KV_LEASED */
 	KV_NEWS = 4, /* kv_news */
 
-	/* one-way, node to node, level 2; a node of level 1 takes them for unknown calls */
+	/* one-way, node to node, about the membership */
 	KV_NODE_INTRO = 5,   /* address | roster: a marked node sends it before its KV_NODE_HELLO.
 			      * A closed node sends back its roster if that is newer, and no body
 			      * once it has accepted the hello */
@@ -35,7 +35,7 @@ enum kv_frame {
 	KV_NODE_HELD_UP = 10, /* to a follower: group | slot | ns that the call has waited for it */
 	KV_WAITED = 11,	      /* to a caller: trace_wait */
 
-	/* one-way, node to node, level 6: kv/chain/README.md */
+	/* one-way, node to node: kv/chain/README.md */
 	KV_NODE_BLOCKS = 12,
 	KV_NODE_HAVE = 13,
 	KV_NODE_LACK = 14,
@@ -56,18 +56,18 @@ enum kv_frame {
 	KV_CHECKSUM = 27,  /* group u64 -> applied slot u64 | crc u64 */
 	KV_ADMIN = 28,	   /* group u64 | tsm command (CLOSE, FLOOR): proposed as it is */
 	KV_WATCH = 29,	   /* group u64 | kv_watch_request -> version u64, once it is another one;
-			    * ERR_TIMEOUT after the wait. Nodes that do not know it: ERR_UNSUPPORTED.
+			    * ERR_TIMEOUT after the wait.
 			    * Or group u64 | kv_feed_request: kv/feed_wire.h */
 	KV_KEEP = 30,	   /* the same, and replies to writes wait: kv/replica/replica_keep.c */
 	KV_LEASED = 31, /* group u64 | kv_leased | the body of a KV_READ or KV_EXEC, or none -> the
-			 * answer to that. Nodes that do not know it: ERR_UNSUPPORTED */
+			 * answer to that */
 
 	KV_READ_STALE =
 		55, /* group u64 | kv_stale_read -> as KV_READ, from any replica that is fresh
-		     * enough; else ERR_NOT_LEADER. Older nodes: ERR_UNSUPPORTED, ERR_ACCESS */
+		     * enough; else ERR_NOT_LEADER */
 
-	/* calls of level 2 (kv/roster/); a node of level 1 answers ERR_UNSUPPORTED */
-	KV_REPORT = 32, /* no body, or KV_REPORT_ACCOUNT -> kv_report */
+	/* the membership (kv/roster/) */
+	KV_REPORT = 32, /* no body, or KV_REPORT_WHOLE -> kv_report */
 	KV_PAPERS = 33, /* no body -> kv_papers, as this node knows them */
 	KV_STEER = 34,	/* kv_steer, to the leader of group 0 -> kv_papers */
 	KV_RESCUE = 35, /* kv/roster/rescue_wire.h */
@@ -89,19 +89,19 @@ enum kv_frame {
 	KV_DIGEST = 45,	 /* of a mount (observe/recording/digest.h) -> no body */
 	KV_VITALS = 46,	 /* seconds in digits, or no body -> the topic "vitals"; for users, too */
 
-	/* scrubbing, level 3; bodies: kv/scrub_wire.h */
+	/* scrubbing; bodies: kv/scrub_wire.h */
 	KV_NODE_VOTE = 50, /* one-way, to the group's leader: kv_scrub_vote */
 	KV_SCRUB = 51, /* {group | number of the scrub to start}* -> {group | kv_scrub}*, for the
 			* groups that the node leads */
 
-	/* quotas, level 4; bodies: kv/volumes.h */
+	/* quotas; bodies: kv/volumes.h */
 	KV_NODE_VOLUMES = 60, /* one-way, from the controller: kv_volume* */
 	KV_VOLUME = 61,	      /* group u64 (0) | volume be16, to the controller -> kv_volume */
 
 	KV_MEND = 70, /* one value for a damaged replica: kv/node/repair/mend_call.c */
-	KV_ROTATE = 72, /* a step towards a new cluster key, level 5: kv/roster/rotation.h */
+	KV_ROTATE = 72, /* a step towards a new cluster key: kv/roster/rotation.h */
 
-	/* from clients, level 6; bodies: kv/push_wire.h */
+	/* from clients; bodies: kv/push_wire.h */
 	KV_PUSH = 73,	/* one-way */
 	KV_PACKED = 74, /* -> as the request that it stands for; ERR_BUSY: a block is missing */
 };
@@ -149,8 +149,7 @@ int kv_watch_reply_decode(struct slice in, uint64_t *version); /* ERR_PROTO */
 
 #define KV_STATUS_ACCESS      "access" /* without it, a node of 0.7.0 omits leases, door and refusals */
 #define KV_REPORT_ACCOUNT     "account" /* asks for that field, which older callers refuse */
-/* In place of the report: 0 | size of the disk | kv_account, if it has one. Released programs send their
- * report, which begins with a level. */
+/* In place of the report: 0 | size of the disk | kv_account, if it has one. */
 #define KV_REPORT_SPACE	      "space"
 #define KV_STATUS_SPACE	      "space"  /* the caller needs no fresh figures of groups */
 #define KV_STATUS_MEMBERS_MAX 5u

@@ -68,7 +68,7 @@ enum txn_read_kind {
 
 /* As the limit of a SCAN without mutations: TXN_SCAN_ITEMS_MAX items, and the store may *outline*
  * its blocks. Such an item has this version, and its value is the block's length, 4 bytes
- * little-endian. Older nodes see only a large limit, and send whole blocks. */
+ * little-endian. */
 #define TXN_SCAN_OUTLINES   0x80001000u
 #define TXN_VERSION_OUTLINE UINT64_MAX
 
@@ -360,7 +360,7 @@ static inline int txn_exec(struct txn_executor *x, const struct txn_mini *m, str
 
 /* As the limit of a SCAN_KEYS without mutations: TXN_SCAN_ITEMS_MAX keys, and the store may send a
  * *tally* instead. That is one item with the last key and TXN_VERSION_OUTLINE. Its value is the
- * number of keys, 4 bytes little-endian. Snapshots and nodes before 0.5 send the keys. */
+ * number of keys, 4 bytes little-endian. Snapshots send the keys. */
 #define TXN_SCAN_TALLY 0x80001001u
 
 #endif

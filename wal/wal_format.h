@@ -20,7 +20,7 @@
 #define WAL_START   16u /* first record of a segment: generations that the files have */
 #define WAL_SEAL    17u /* last record of a segment: where its records end, which one follows */
 #define WAL_CONFIRM 18u /* empty: proves that the batch before it was synced */
-#define WAL_INVENTORY 19u /* items that name all live records; older programs skip it */
+#define WAL_INVENTORY 19u /* items that name all live records */
 
 #define WAL_FLAG_LAST 1u /* last record of its batch */
 #define WAL_FLAG_CELLS 2u /* an ENTRY whose blocks lie in cells */

@@ -144,8 +144,7 @@ void wal__heal_tend(struct wal *w)
 	}
 }
 
-/* An older program knows no inventories. It must see the damage until the restored records are on
- * disk. */
+/* A damaged segment stays until the restored records are on disk. */
 void wal__heal_at_start(struct wal *w)
 {
 	struct slice left = buf_slice(&w->restored);

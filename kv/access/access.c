@@ -138,7 +138,7 @@ void kv_public_decode(struct dec *d, struct net_public *out)
 		dec_fail(d);
 }
 
-/* Released programs take a tenant for a user who may read one missing directory (README.md). */
+/* In the stored membership, a tenant is a user who may read one missing directory (README.md). */
 static struct kv_export export_of(const struct kv_tenancy *t)
 {
 	struct kv_export e = {NOBODY, NOBODY, .read_only = true, .prefix = {TENANT_MARK}};
@@ -233,7 +233,7 @@ static bool is_open_offer(const struct kv_access *a, const struct kv_pass *p)
 	return a->door == KV_DOOR_CLOSED && p && p->state == KV_PASS_OFFERED;
 }
 
-/* Released programs must still read a roster, so there the role mirror is a row, too. */
+/* In the stored membership, the role mirror is a row, too. */
 static bool has_mirror_row(const struct kv_access *a, const struct kv_pass *p)
 {
 	return a->door == KV_DOOR_CLOSED && p->mirror;

@@ -49,7 +49,7 @@ struct kv_pass { /* one line of `paxfs access ls` */
 	char name[KV_ACCESS_NAME_SIZE];
 	struct kv_export export;
 	struct kv_tenancy tenancy; /* with KV_ROLE_READER; with KV_ROLE_MOUNT if it writes */
-	/* Of an offered pass, from level 5 on: seconds since 1970. 0: not known, and never. */
+	/* Of an offered pass: seconds since 1970. 0: not known, and never. */
 	uint32_t offered_s, expires_s;
 };
 

@@ -20,7 +20,7 @@ struct kv_who {		   /* answers KV_WHO; a caller without a role gets ERR_ACCESS i
 	struct kv_pass pass;	   /* the caller's; or zeros */
 	bool may_hold;		   /* only after KV_WHO_HOLDS: a read-only caller gets locks and holds */
 };
-#define KV_WHO_HOLDS "holds" /* as the body; released nodes ignore it */
+#define KV_WHO_HOLDS "holds" /* as the body; nodes of 0.7.0 ignore it */
 void kv_who_encode(struct buf *out, const struct kv_who *w);
 int kv_who_decode(struct slice in, struct kv_who *out); /* ERR_PROTO */
 
@@ -67,7 +67,7 @@ enum kv_access_op {
 struct kv_access_request { /* KV_ACCESS -> kv_papers; errors as for KV_STEER. It may be repeated. */
 	enum kv_access_op op;
 	struct kv_access with; /* here, `adopted[].pass` is an index into `passes` */
-	uint32_t lifetime_s;   /* of the tokens of a GRANT; needs level 5. 0: they never expire */
+	uint32_t lifetime_s;   /* of the tokens of a GRANT; 0: they never expire */
 };
 /* All read-only passes get `withholds` of the first one, which needs level 9. */
 void kv_access_request_encode(struct buf *out, const struct kv_access_request *q);

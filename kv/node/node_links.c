@@ -145,7 +145,7 @@ static void peer_open(void *ctx, struct net_conn *c)
 	tell_replicas(p, true);
 }
 
-/* An older program hangs up on each greeting with a mark, while its own connection stays. */
+/* A program below this node's mark hangs up on each greeting, while its own connection stays. */
 static bool greets_unmarked(const struct node_peer *p)
 {
 	for (const struct node_conn *c = p->node->conns; c; c = c->hh.next)

@@ -21,7 +21,7 @@ struct kv_hello {
 	uint64_t to_birth;	 /* of the receiver, as the sender knows it; 0: it does not */
 	uint32_t count;
 	struct kv_acks *acks; /* owned after decode */
-	uint32_t mark;	      /* the sender's, from level 3 on; else 0. Older programs then hang up */
+	uint32_t mark;	      /* the sender's; 0 below level 3. A program below the mark hangs up */
 };
 void kv_hello_encode(struct buf *out, const struct kv_hello *h);
 int kv_hello_decode(struct slice in, struct kv_hello *out); /* ERR_PROTO, ERR_NOMEM */

@@ -18,7 +18,7 @@
 /* ---- one attempt, at the node at @address, until the deadline of @route ---- */
 
 int kv_who_call(const struct kv_steer_route *route, const char *address, struct kv_who *out,
-		struct msg *m); /* ERR_UNSUPPORTED: an older program */
+		struct msg *m);
 
 /* @creator is the caller's key. ERR_EXISTS_CLUSTER: the node has another cluster key. ERR_CONDITION: it
  * has no id, or its store is at level 1. */

@@ -86,7 +86,7 @@ struct kv_shard_move { /* of one whole shard; a group takes part in one at a tim
 struct kv_roster {
 	uint8_t cluster[KV_CLUSTER_ID_SIZE];
 	uint64_t version;
-	uint32_t level;	   /* 1 or 2, which all released programs can read; see kv_survey_level */
+	uint32_t level;	   /* 1 or 2; for the level in force, see kv_survey_level */
 	uint32_t replicas; /* that each group gets, as soon as there are so many nodes */
 	bool balance;	   /* else only repairs and operators move anything */
 	bool replicated;   /* a group had several copies before a move or rescue */
@@ -95,7 +95,7 @@ struct kv_roster {
 	struct kv_roster_group *groups; /* by id */
 	uint32_t group_count;
 	/* Groups or shards have changed since `init`. Only then are founders, drains, shards and moves
-	 * encoded, and released programs cannot read that. */
+	 * encoded. */
 	bool reshaped;
 	struct kv_shard *shards; /* ascending, from place 0; meta has none */
 	struct kv_shard_move *moves;

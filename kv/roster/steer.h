@@ -12,7 +12,7 @@
 #define KV_WITHOUT_MAX 64u
 
 enum kv_steer_op {
-	/* In these two, `number` is a level. Programs of level 2 send 0. */
+	/* In these two, `number` is a level. */
 	KV_STEER_JOIN,	   /* birth, boot, address, label; node, or 0 for a new id. Also at each start */
 	KV_STEER_FINISH,   /* without: puts that level in force; ERR_BUSY until it is */
 	KV_STEER_DRAIN,	   /* node */
@@ -72,9 +72,8 @@ struct kv_steer_route {
 };
 
 /* Blocks the fiber until the steward has granted @q, and gives the encoded papers. Else @m says why:
- * ERR_UNREACHABLE, ERR_TIMEOUT (no steward, or it was busy until the deadline), ERR_UNSUPPORTED (an
- * older program), ERR_NOT_READY, ERR_INTERRUPTED, ERR_ACCESS or ERR_UNTRUSTED (of all endpoints), or a
- * refusal as of kv_steer_apply. */
+ * ERR_UNREACHABLE, ERR_TIMEOUT (no steward, or it was busy until the deadline), ERR_NOT_READY,
+ * ERR_INTERRUPTED, ERR_ACCESS or ERR_UNTRUSTED (of all endpoints), or a refusal as of kv_steer_apply. */
 int kv_steer_call(const struct kv_steer_route *route, const struct kv_steer *q, struct buf *papers,
 		  struct msg *m);
 /* The same for any frame that the steward answers. It takes the transport of @route. */
@@ -92,7 +91,7 @@ int kv_steer_apply(struct kv_roster *r, const struct kv_survey *s, const struct 
 
 /* ---- steer_shards.c ---- */
 int kv_steer_apply_shards(struct kv_roster *r, const struct kv_survey *s, const struct kv_steer *q,
-			  struct msg *m); /* its part for the requests of level 3 */
+			  struct msg *m); /* its part for the requests about shards */
 int kv_steer_apply_progress(struct kv_roster *r, const struct kv_steer *q,
 			    struct msg *m); /* SWITCHED and ENDED need no survey */
 

@@ -182,7 +182,7 @@ void tsm_command_await(struct buf *out, const struct tsm_large *l);
 /* Of these replies. ERR_PROTO. */
 int tsm_reply_head(struct slice reply, int *status, uint64_t *stamp, uint32_t *failed);
 
-bool tsm_command_is_large(struct slice command); /* one of these four: released replicas skip them */
+bool tsm_command_is_large(struct slice command); /* one of these four: they need level 3 */
 bool tsm_command_awaits(struct slice command);
 
 /* ---- pins (docs/internals/snapshots.md), in their wire form ---- */
@@ -218,12 +218,12 @@ struct tsm_pin_command {
 	enum tsm_pin_op op;
 	uint64_t sequence; /* as of an anonymous request; 0: nobody waits for a reply */
 	uint64_t id, number;
-	bool patient; /* level 6: HOLD and BAR ask for claims, but lists do not show those as wanted */
+	bool patient; /* HOLD and BAR ask for claims, but lists do not show those as wanted */
 };
 void tsm_command_pin(struct buf *out, const struct tsm_pin_command *c);
 bool tsm_command_is_seal(struct slice command);
 bool tsm_read_is_pinned(struct slice body); /* it shows no live value, and waits for nobody */
-bool tsm_command_is_pin(struct slice command); /* released replicas skip it */
+bool tsm_command_is_pin(struct slice command); /* it needs level 3 */
 
 struct tsm_pin {
 	uint64_t id, stamp;
@@ -287,7 +287,7 @@ struct tsm_move_command {
 	struct slice body;
 };
 void tsm_command_move(struct buf *out, const struct tsm_move_command *c);
-bool tsm_command_is_move(struct slice command); /* released replicas skip it */
+bool tsm_command_is_move(struct slice command); /* it needs level 3 */
 
 struct tsm_move_reply { /* to each of them; slices point into the reply */
 	struct tsm_move move;
@@ -375,7 +375,7 @@ void tsm_request_proposed(struct tsm *t, struct slice command, uint64_t now_ns);
  * the read goes on as a command of the log, which may also end in ERR_BUSY or ERR_ABORTED. */
 void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns);
 
-/* Bodies for tsm_read that pass all claims, never wait and log nothing. Released nodes: ERR_PROTO.
+/* Bodies for tsm_read that pass all claims, never wait and log nothing.
  * The first reads @part from the applied state. If it is @settled, a lock gives ERR_BUSY. */
 void tsm_read_stored(struct buf *out, bool settled, struct slice part);
 /* Lists the dentries that prepared transactions write, as far as its limit allows. */

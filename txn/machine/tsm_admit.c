@@ -146,7 +146,7 @@ static int weigh(void *ctx, const struct txn_mini *m)
 	return 0;
 }
 
-/* The inodes of a released mount have no volume, but their names do. */
+/* Inodes that a mount of 0.3.0 has made have no volume, but their names do. */
 int tsm_command_judge(struct slice command, const uint8_t full[VOLUME_IDS], uint32_t *verdict)
 {
 	struct growth g = {.full = full};

@@ -681,7 +681,7 @@ void txn__enc_message(struct buf *b, const struct message *m)
 	case MSG_DECISION:
 		enc_bool(b, m->commit);
 		enc_u64(b, m->stamp);
-		if (m->pieces) /* released nodes never get one */
+		if (m->pieces)
 			enc_u64(b, m->pieces);
 		break;
 	case MSG_CANCEL:

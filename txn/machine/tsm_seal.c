@@ -84,7 +84,7 @@ int txn__on_seal(struct tsm *t, const struct tsm_pin_command *c)
 
 void txn__seal_pack(const struct tsm *t, struct buf *out)
 {
-	if (t->pins.seal == 0) /* released nodes refuse a longer parcel */
+	if (t->pins.seal == 0) /* these fields are optional */
 		return;
 	enc_u64(out, t->pins.seal);
 	enc_u64(out, t->pins.writer);

@@ -35,7 +35,7 @@ void tsm_read_freeing(struct buf *out, uint32_t volume);
 #define TSM_FULL_STAGING 4u /* it takes not even staged data */
 #define TSM_FULL_GRACE	 8u /* nor small files with INTENT_GRACE */
 
-/* A leader's verdicts, from level 5 on. A part with one fails if it adds bytes: */
+/* A leader's verdicts. A part with one fails if it adds bytes: */
 #define TSM_AT_QUOTA 16u /* to the blocks and attributes of volumes, with ERR_QUOTA */
 #define TSM_NO_SPACE 32u /* at all, with ERR_NOSPACE */
 

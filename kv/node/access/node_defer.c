@@ -1,5 +1,5 @@
 /* Meta's leader finds out what silent sessions obstruct (kv/client/README.md, "Deferred expiry").
- * The obstructed clients may be released programs, so it uses only the traces that those leave. */
+ * The obstructed clients do not report, so it uses only the traces that their requests leave. */
 #include <inttypes.h>
 
 #include "base/err.h"

@@ -349,7 +349,7 @@ void kv__scrub_tend(struct kv_node *n)
 
 /* ---- what the apply side has done ---- */
 
-/* Older leaders also stop a copy that only differs. It is kept instead. */
+/* Commands in logs of 0.5.0 also stop a copy that only differs. It is kept instead. */
 static void stop_replica(struct node_group *g, const struct kv_scrub *r, const struct kv_time *t)
 {
 	struct msg why;

@@ -392,7 +392,7 @@ static bool merge(const struct plan *p, bool may_move, struct kv_step *out)
 	return false;
 }
 
-/* The map of `init` has nothing to tidy, and released programs can read the roster while it lasts. */
+/* The map of `init` has nothing to tidy. */
 bool plan__balance_shards(const struct plan *p, struct kv_step *out)
 {
 	if (!p->roster->reshaped &&

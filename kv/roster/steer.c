@@ -61,29 +61,21 @@ uint32_t kv_steer_level(const struct kv_steer *q)
 
 void kv_papers_encode(struct buf *out, const struct kv_papers *p)
 {
-	struct buf both = BUF_INIT;
-
-	if (p->plain.len > 0) {
-		enc_bytes(&both, (struct slice){0}); /* a layout has its cluster's id here */
-		enc_bytes(&both, p->birth);
-		enc_bytes(&both, p->roster);
-		buf_must(&both);
-	}
-	enc_bytes(out, p->plain.len > 0 ? buf_slice(&both) : p->birth);
-	enc_bytes(out, p->plain.len > 0 ? p->plain : p->roster);
-	buf_release(&both);
+	enc_bytes(out, p->birth);
+	enc_bytes(out, p->roster);
 }
 
+/* With a `reshaped` roster, a node of 0.7.0 sends both papers in the place of the first. */
 static void unwrap(struct kv_papers *p)
 {
-	struct kv_papers inner = {.plain = p->roster};
+	struct kv_papers inner;
 	struct dec d;
 
 	dec_init(&d, p->birth);
 	(void)dec_bytes(&d, 0);
 	inner.birth = dec_bytes(&d, FRAME_SIZE_MAX);
 	inner.roster = dec_bytes(&d, FRAME_SIZE_MAX);
-	if (dec_end(&d) == 0 && inner.plain.len > 0)
+	if (dec_end(&d) == 0)
 		*p = inner;
 }
 

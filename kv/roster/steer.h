@@ -57,9 +57,6 @@ uint32_t kv_steer_level(const struct kv_steer *q);	    /* of JOIN and FINISH */
 struct kv_papers { /* also the answer to KV_PAPERS */
 	struct slice birth;  /* the kv_layout of the file `cluster` */
 	struct slice roster; /* kv_roster */
-	/* With a `reshaped` roster: the same without its shape, which released programs can read. They
-	 * find the other two in the place of the layout, and ignore them as a malformed one. */
-	struct slice plain;
 };
 void kv_papers_encode(struct buf *out, const struct kv_papers *p);
 int kv_papers_decode(struct slice in, struct kv_papers *out); /* ERR_PROTO */

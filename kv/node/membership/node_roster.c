@@ -221,20 +221,13 @@ void kv__roster_save(struct kv_node *n)
 	kv__file_write(n, DATADIR_ROSTER, buf_slice(&n->roster_bytes), saved, n);
 }
 
-static void encode_view(const struct kv_node *n, bool with_passes, bool with_shape, struct buf *out)
+void kv__roster_without_passes(const struct kv_node *n, struct buf *out)
 {
 	struct kv_roster r = n->roster;
 
-	if (!with_passes)
-		r.access.pass_count = r.access.adopted_count = r.access.last_number = 0;
-	r.reshaped &= with_shape;
+	r.access.pass_count = r.access.adopted_count = r.access.last_number = 0;
 	kv_roster_encode(out, &r);
 	buf_must(out);
-}
-
-void kv__roster_without_passes(const struct kv_node *n, struct buf *out)
-{
-	encode_view(n, false, true, out);
 }
 
 void kv__answer_papers(struct kv_node *n, const struct kv_caller *c)
@@ -243,18 +236,14 @@ void kv__answer_papers(struct kv_node *n, const struct kv_caller *c)
 			      .roster = buf_slice(&n->roster_bytes)};
 	const struct node_conn *conn = kv__conn_of(n, c);
 	bool with_passes = !n->has_layout || !conn || conn->identity.role >= KV_ROLE_ADMIN;
-	struct buf b = BUF_INIT, bare = BUF_INIT, plain = BUF_INIT;
+	struct buf b = BUF_INIT, bare = BUF_INIT;
 
 	if (!with_passes) {
 		kv__roster_without_passes(n, &bare);
 		p.roster = buf_slice(&bare);
 	}
-	if (n->roster.reshaped)
-		encode_view(n, with_passes, false, &plain);
-	p.plain = buf_slice(&plain);
 	kv_papers_encode(&b, &p);
 	buf_release(&bare);
-	buf_release(&plain);
 	buf_must(&b);
 	kv__answer(n, c, n->has_layout ? 0 : ERR_NOT_READY, 0, buf_slice(&b));
 	buf_release(&b);

@@ -348,11 +348,7 @@ static void pushes_story(struct kvf *k)
 	buf_add_u8(&packed, KV_EXEC);
 	kv_piece_encode(&packed, (struct kv_piece){.id = 1});
 	CHECK_OK(kvf_init(k, 1, 3));
-	CHECK_FALSE(takes_pushes(k, &b));
-	CHECK_ERR(kvf_call(k, 1, KV_PACKED, buf_slice(&packed), KVF_DEADLINE_NS, &b, NULL),
-		  ERR_UNSUPPORTED);
-	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
-	CHECK_TRUE(kvf_wait(k, takes_pushes, &b));
+	CHECK_TRUE(takes_pushes(k, &b));
 	CHECK_ERR(kvf_call(k, 1, KV_PACKED, buf_slice(&packed), KVF_DEADLINE_NS, &b, NULL), ERR_BUSY);
 	packed.len--;
 	CHECK_ERR(kvf_call(k, 1, KV_PACKED, buf_slice(&packed), KVF_DEADLINE_NS, &b, NULL), ERR_PROTO);
@@ -370,7 +366,7 @@ static void pushes_story(struct kvf *k)
 	buf_release(&b);
 }
 
-static void pushes_need_their_level_and_shape(void)
+static void pushes_need_their_shape(void)
 {
 	kvf_run(&f, pushes_story);
 }
@@ -383,6 +379,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, garbage_under_a_lease_is_answered),
 	CHECK_TEST_WITH(setup, teardown, strangers_are_shown_the_door),
 	CHECK_TEST_WITH(setup, teardown, snapshots_are_for_nodes),
-	CHECK_TEST_WITH(setup, teardown, pushes_need_their_level_and_shape),
+	CHECK_TEST_WITH(setup, teardown, pushes_need_their_shape),
 };
 CHECK_MAIN(tests)

@@ -328,12 +328,13 @@ static int fetch_with(uint32_t mark)
 
 static void level_story(struct kvf *k)
 {
-	struct kv_steer old = {KV_STEER_JOIN, .birth = 7, .address = "127.0.0.1:1"};
+	struct kv_steer old = {KV_STEER_JOIN, .number = KV_LEVEL_FLOOR, .birth = 7,
+			       .address = "127.0.0.1:1"};
 
-	begin_at(0); /* as a program of level 2 asks */
+	begin_at(KV_LEVEL_FLOOR);
 	join(4, 1);
 	move_all((struct kv_members){3, {1, 2, 4}});
-	CHECK_TRUE(kvf_wait(k, all_have_level, &(uint32_t){KV_LEVEL_ROSTER}));
+	CHECK_TRUE(kvf_wait(k, all_have_level, &(uint32_t){KV_LEVEL_FLOOR}));
 	CHECK_ERR(steer(1, (struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL + 1}), ERR_CONDITION);
 	CHECK_OK(steer(1, (struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
 	CHECK_TRUE(kvf_wait(k, all_have_level, &(uint32_t){KV_LEVEL}));
@@ -343,7 +344,7 @@ static void level_story(struct kvf *k)
 	join(5, 4);
 	CHECK_TRUE(kvf_wait(k, all_have_level, &(uint32_t){KV_LEVEL}));
 	kvf_kill(k, 4);
-	CHECK_ERR(fetch_with(0), ERR_UNSUPPORTED);
+	CHECK_ERR(fetch_with(KV_LEVEL_FLOOR), ERR_UNSUPPORTED);
 	CHECK_ERR(fetch_with(KV_LEVEL), ERR_NOT_FOUND);
 	CHECK_ERR(fetch_with(KV_LEVEL + 1), ERR_CLOSED);
 	end();

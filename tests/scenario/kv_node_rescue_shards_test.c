@@ -81,11 +81,7 @@ static void place(uint32_t group, struct kv_members members)
 
 static void put(const char *value)
 {
-	int err;
-
-	while ((err = kvf_put(&f, key, slice_str(value))) == ERR_WRONG_SHARD)
-		; /* once after each change of the layout */
-	CHECK_OK(err);
+	CHECK_OK(kvf_put(&f, key, slice_str(value)));
 }
 
 static bool is_served(struct kvf *k, void *ctx)
@@ -202,16 +198,19 @@ static int move_until_taken(void)
 	return err;
 }
 
-static int examine_as_level_2(uint32_t group)
+static int examine(uint32_t group, struct kv_remains *out)
 {
 	struct kv_rescue_request q = {KV_RESCUE_EXAMINE, .halt.dead.has = {[2] = true, true},
-				      .group = group};
-	struct buf b = BUF_INIT;
+				      .group = group, .mark = KV_LEVEL};
+	struct buf b = BUF_INIT, reply = BUF_INIT;
 	int err;
 
 	kv_rescue_request_encode(&b, &q);
-	err = kvf_call(&f, 1, KV_RESCUE, buf_slice(&b), KVF_DEADLINE_NS, NULL, NULL);
+	err = kvf_call(&f, 1, KV_RESCUE, buf_slice(&b), KVF_DEADLINE_NS, &reply, NULL);
+	if (!err)
+		err = kv_remains_decode(buf_slice(&reply), out);
 	buf_release(&b);
+	buf_release(&reply);
 	return err;
 }
 
@@ -226,7 +225,6 @@ static void leftover_story(struct kvf *k)
 	CHECK_TRUE(kvf_wait_equal(k, 1));
 	kvf_kill(k, 2);
 	kvf_kill(k, 3);
-	CHECK_ERR(examine_as_level_2(1), ERR_UNSUPPORTED);
 
 	doomed_founding = 2;
 	s = rescue();
@@ -340,11 +338,12 @@ static void a_halted_node_takes_no_roster_from_metas_state(void)
 	kvf_close(&f);
 }
 
-/* A state that has had a move would be refused. */
 static bool has_no_group_2(struct kvf *k, void *ctx)
 {
+	struct kv_remains x;
+
 	(void)k, (void)ctx;
-	return examine_as_level_2(2) == 0;
+	return examine(2, &x) == 0 && !x.sound;
 }
 
 static int ignore_record(void *ctx, const struct wal_record *r)
@@ -379,7 +378,7 @@ static bool exists(struct kvf *k, void *path)
 static bool answers(struct kvf *k, void *ctx)
 {
 	(void)k, (void)ctx;
-	return examine_as_level_2(0) == 0;
+	return examine(0, &(struct kv_remains){}) == 0;
 }
 
 /* Node 1 dies when the new state is on its disk, and the note of the lost one still is. */

@@ -35,7 +35,8 @@ static struct kv_rescue *gathered(void)
 
 static void send_nonsense(const struct kv_rescue *r)
 {
-	struct kv_rescue_request q = {.halt = r->halt, .boot = r->survivors[0].look.boot};
+	struct kv_rescue_request q = {
+		.halt = r->halt, .boot = r->survivors[0].look.boot, .mark = r->mark};
 
 	for (unsigned i = 0; i < 1500; i++) {
 		struct paxos_entry *e = paxos_entry_new(rand() % (PAXOS_KIND_LAST + 1), 1, 1, 0,
@@ -67,8 +68,7 @@ static void check_kept(uint32_t group)
 	struct buf value = BUF_INIT;
 	uint8_t key[64];
 
-	while (kvf_get(&f, kvf_key(&f, group, "k", key), &value) == ERR_WRONG_SHARD)
-		; /* once after each change of the layout */
+	CHECK_OK(kvf_get(&f, kvf_key(&f, group, "k", key), &value));
 	CHECK_SLICE_EQ(buf_slice(&value), slice_str("kept"));
 	buf_release(&value);
 }
@@ -115,7 +115,7 @@ static void story(struct kvf *k)
 	CHECK_TRUE(second->resumed);
 	CHECK_ERR(kv_rescue_finish(first, NULL), ERR_STALE);
 	late = (struct kv_rescue_request){KV_RESCUE_HALT, first->halt,
-					  .boot = first->survivors[0].look.boot};
+					  .boot = first->survivors[0].look.boot, .mark = first->mark};
 	CHECK_ERR(ask(late, false), ERR_STALE);
 	CHECK_OK(kv_rescue_finish(second, NULL));
 	CHECK_ERR(kv_rescue_finish(second, NULL), ERR_STALE);
@@ -165,18 +165,18 @@ static void two_survivors_meet_again(void)
 	kvf_close(&f);
 }
 
-static void check_level(uint32_t level)
+static bool has_floor(struct kvf *k, void *)
 {
 	struct kv_report r = {0};
+	bool ok = kvf_report(k, 1, KVF_DEADLINE_NS, &r) == 0 && r.mark == KV_LEVEL_FLOOR;
 
-	CHECK_OK(kvf_report(&f, 1, KVF_DEADLINE_NS, &r));
-	CHECK_U64_EQ(r.mark, level);
 	for (uint32_t group = 0; group < r.group_count; group++)
-		CHECK_U64_EQ(r.groups[group].level, level);
+		ok = ok && r.groups[group].level == KV_LEVEL_FLOOR;
 	kv_report_release(&r);
+	return ok;
 }
 
-static void level_2_story(struct kvf *k)
+static void floor_story(struct kvf *k)
 {
 	struct kv_rescue *r;
 
@@ -186,56 +186,33 @@ static void level_2_story(struct kvf *k)
 	kvf_kill(k, 3);
 	r = gathered();
 	CHECK_OK(kv_rescue_finish(r, NULL));
-	check_level(KV_LEVEL_ROSTER);
+	CHECK_TRUE(kvf_wait(k, has_floor, NULL));
 	kv_rescue_free(r);
 }
 
-static void a_rescue_goes_no_further_than_level_2(void)
+static void a_rescue_goes_no_further_than_the_floor(void)
 {
 	kvf_open(&f, 3, NULL);
-	kvf_run(&f, level_2_story);
+	kvf_run(&f, floor_story);
 	kvf_close(&f);
 }
 
-/* A command of level 2 sends no mark. Node 3 might run an older program. */
-static int examine_unmarked(struct kvf *k, uint32_t level)
+static void older_story(struct kvf *k)
 {
-	struct kv_rescue_request q = {KV_RESCUE_EXAMINE, .halt.dead.has[2] = true};
+	struct kv_rescue_request q = {KV_RESCUE_EXAMINE, .mark = KV_LEVEL - 1};
 
 	CHECK_OK(kvf_init(k, 1, 3));
-	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = level}));
-	kvf_kill_all(k);
-	CHECK_OK(kvf_start(k, 1));
-	while (ask(q, false) == ERR_CLOSED)
-		; /* the connection to its last process */
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
 	CHECK_ERR(ask(q, false), ERR_UNSUPPORTED);
-	q.halt.dead.has[3] = true;
-	return ask(q, false);
+	q.mark = KV_LEVEL;
+	CHECK_OK(ask(q, false));
 }
 
-static void unmarked_story(struct kvf *k)
-{
-	CHECK_OK(examine_unmarked(k, KV_LEVEL_FINISHED));
-}
-
-static void near_story(struct kvf *k)
-{
-	CHECK_ERR(examine_unmarked(k, KV_LEVEL_NEAR_STRIPES), ERR_UNSUPPORTED);
-}
-
-static void an_older_command_cannot_rescue_version_3(void)
+static void a_command_below_the_mark_cannot_rescue(void)
 {
 	kvf_open(&f, 3, NULL);
 	f.stays_open = true;
-	kvf_run(&f, near_story);
-	kvf_close(&f);
-}
-
-static void an_older_command_needs_marked_survivors(void)
-{
-	kvf_open(&f, 3, NULL);
-	f.stays_open = true;
-	kvf_run(&f, unmarked_story);
+	kvf_run(&f, older_story);
 	kvf_close(&f);
 }
 
@@ -286,9 +263,8 @@ static void the_dead_are_refused_but_told(void)
 static const struct check_test tests[] = {
 	CHECK_TEST(only_the_last_run_counts),
 	CHECK_TEST(two_survivors_meet_again),
-	CHECK_TEST(a_rescue_goes_no_further_than_level_2),
-	CHECK_TEST(an_older_command_cannot_rescue_version_3),
-	CHECK_TEST(an_older_command_needs_marked_survivors),
+	CHECK_TEST(a_rescue_goes_no_further_than_the_floor),
+	CHECK_TEST(a_command_below_the_mark_cannot_rescue),
 	CHECK_TEST(the_dead_are_refused_but_told),
 };
 

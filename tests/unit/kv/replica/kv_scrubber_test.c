@@ -172,7 +172,7 @@ static void a_mend_is_noted_and_checked_again(void)
 	check_note(2, KV_SCRUB_ABSENT, KV_SCRUB_LEFT);
 }
 
-static void a_dispute_keeps_its_witnesses(void)
+static void a_dispute_outlasts_new_members(void)
 {
 	status.level = KV_LEVEL_TALLIES;
 	nodes[2].diverged = 100;
@@ -183,11 +183,28 @@ static void a_dispute_keeps_its_witnesses(void)
 		elect();
 		scrub();
 		check_note(2, KV_SCRUB_DIVERGED, KV_SCRUB_LEFT);
-		CHECK_INT_EQ(s->record.witnesses.nodes[2], 3);
 	}
 	nodes[2].diverged = 0;
 	scrub();
-	CHECK_INT_EQ(s->record.witnesses.count, 0);
+	CHECK_INT_EQ(s->record.note_count, 0);
+}
+
+static void a_stored_list_of_witnesses_is_skipped(void)
+{
+	struct kv_scrub_command c = {.id = {1, 1}, .limit = 1, .counts = true};
+	struct buf b = BUF_INIT;
+
+	kv_scrub_command_encode(&b, &c);
+	for (uint32_t node = 1; node <= 3; node++)
+		enc_u64(&b, node);
+	CHECK_OK(kv_scrub_command_decode(buf_slice(&b), &c));
+	CHECK_FALSE(c.record.last.known);
+	enc_u64(&b, 0);
+	enc_u64(&b, 77); /* the bytes of the last scrub */
+	enc_u64(&b, 0);	 /* and its notes */
+	CHECK_OK(kv_scrub_command_decode(buf_slice(&b), &c));
+	CHECK_U64_EQ(c.record.last.bytes, 77);
+	buf_release(&b);
 }
 
 static void damage_is_stopped_and_checked_again(void)
@@ -264,7 +281,6 @@ static void a_kept_copy_and_its_clone_outvote_nobody(void)
 	nodes[1].successor = 5;
 	scrub();
 	check_note(2, KV_SCRUB_DIVERGED, KV_SCRUB_LEFT);
-	CHECK_INT_EQ(s->record.witnesses.nodes[0], 1);
 }
 
 static void one_bad_check_stops_nobody(void)
@@ -398,12 +414,10 @@ static void the_next_scrub_remembers_all_findings(void)
 		uint32_t damaged = 0;
 
 		scrub();
-		s->record.witnesses = (struct kv_scrub_witnesses){5, {1, 2, 3, 4, 5}};
 		kv_scrubber_request(s, s->record.number + 1);
 		tick();
 		elect();
 		CHECK_TRUE(s->record.running && s->record.note_count == 0);
-		CHECK_INT_EQ(s->record.witnesses.count, 5);
 		CHECK_INT_EQ(s->record.last.known, remembers);
 		CHECK_INT_EQ(s->record.last.note_count, remembers ? 3 : 0);
 		for (uint32_t i = 0; i < s->record.last.note_count; i++)
@@ -417,7 +431,8 @@ static void the_next_scrub_remembers_all_findings(void)
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, sound_replicas_are_read_once),
 	CHECK_TEST_WITH(setup, teardown, a_mend_is_noted_and_checked_again),
-	CHECK_TEST_WITH(setup, teardown, a_dispute_keeps_its_witnesses),
+	CHECK_TEST_WITH(setup, teardown, a_dispute_outlasts_new_members),
+	CHECK_TEST(a_stored_list_of_witnesses_is_skipped),
 	CHECK_TEST_WITH(setup, teardown, damage_is_stopped_and_checked_again),
 	CHECK_TEST_WITH(setup, teardown, another_tally_is_a_finding),
 	CHECK_TEST_WITH(setup, teardown, short_replicas_outvote_nobody),

@@ -309,25 +309,6 @@ static void a_name_overrides_the_address(void)
 	check_hosts_differ();
 }
 
-static void copies_move_apart_only_after_the_upgrade(void)
-{
-	uint32_t older;
-
-	pw_begin(4, 16, 3);
-	pw_settle();
-	for (uint32_t id = 1; id <= 4; id++)
-		set_host(id, id % 3);
-	older = pw_leader(0) % 4 + 1;
-	pw.reports[older].account.known = false;
-	CHECK_INT_EQ(pw_settle(), 0);
-	set_host(older, older % 3);
-	pw_settle();
-	check_hosts_differ();
-	pw.reports[pw_leader(0)].account.known = false; /* it evens the nodes out */
-	pw_settle();
-	CHECK_TRUE(spread_of(pw_holds) <= 1);
-}
-
 static void addresses_name_machines(void)
 {
 	static const char *const cases[][2] = {{"unix:/run/a:1", "127.0.0.1"},
@@ -517,7 +498,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(labels_count_more_than_balance),
 	CHECK_TEST(machines_count_more_than_labels),
 	CHECK_TEST(a_name_overrides_the_address),
-	CHECK_TEST(copies_move_apart_only_after_the_upgrade),
 	CHECK_TEST(addresses_name_machines),
 	CHECK_TEST(random_clusters_come_to_rest),
 	CHECK_TEST(random_machines_end_without_avoidable_majorities),

@@ -302,8 +302,6 @@ static void the_last_group_of_a_full_store_may_lack_a_little(void)
 		join_with((1000 - lack) * MIB);
 		pw_lose(3, KV_NODE_REPLACED);
 		CHECK_INT_EQ(kv_plan_count_unfit(&pw.roster, &pw.survey, 3, NULL), lack == 9);
-		pw.reports[4].level = KV_LEVEL_SITES; /* a released program would refuse the copy */
-		CHECK_INT_EQ(kv_plan_count_unfit(&pw.roster, &pw.survey, 3, NULL), 1);
 	}
 }
 

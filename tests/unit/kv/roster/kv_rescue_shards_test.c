@@ -221,7 +221,6 @@ static void a_source_that_forked_before_the_move_keeps_its_shard(void)
 {
 	move(0, 2, END);
 	groups[1].count = 1;
-	r.mark = KV_LEVEL_HISTORIES;
 	plan(&roster);
 	check_shard(0, 2, KV_SHARD_KEPT); /* a single member is only old */
 	r.groups[1].members.count = 3;

@@ -1,4 +1,4 @@
-/* When the steward raises the level from 2: rules 20 and 22 of membership.md. Node 1 leads the group. */
+/* When the steward raises the level: rules 20 and 22 of membership.md. Node 1 leads the group. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/roster/steward.h"
@@ -110,12 +110,12 @@ static int finish(uint32_t without)
 
 static void setup(void)
 {
-	logged = KV_LEVEL_ROSTER;
+	logged = KV_LEVEL_FLOOR;
 	has_proposed_stop = false;
 	for (uint32_t id = 1; id <= NODES; id++) {
 		nodes[id - 1] = (struct kv_roster_node){.id = id};
 		programs[id].speaks = KV_LEVEL;
-		programs[id].mark = KV_LEVEL_ROSTER;
+		programs[id].mark = KV_LEVEL_FLOOR;
 		programs[id].holds = id < NODES ? KV_HOLDS_STATE : KV_HOLDS_NOTHING;
 	}
 }
@@ -124,13 +124,13 @@ static void nothing_happens_unasked(void)
 {
 	CHECK_ERR(run(NULL), ERR_BUSY);
 	CHECK_TRUE(!marked && !orders);
-	CHECK_OK(run(&(struct kv_steer){.op = KV_STEER_FINISH})); /* of an older command */
+	CHECK_OK(run(&(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_FLOOR}));
 	CHECK_TRUE(!marked && !orders);
 }
 
 static void an_older_node_holds_the_level_back(void)
 {
-	programs[4].speaks = KV_LEVEL_ROSTER;
+	programs[4].speaks = KV_LEVEL_FLOOR;
 	CHECK_ERR(finish(4), ERR_CONDITION);
 	CHECK_CONTAINS(why.text, "node 4 runs a paxfs below level 9");
 	CHECK_U64_EQ(marked, 0);

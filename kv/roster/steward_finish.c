@@ -1,4 +1,4 @@
-/* Finishing an upgrade: every node marks its directory, and each group logs the level as a STOP that
+/* Raising the level: the nodes mark their directories, and each group logs the level as a STOP that
  * keeps its members. To leave level 1, meta logs it last, and then the roster records level 2. */
 #include "kv/roster/steward_internal.h"
 

@@ -164,13 +164,16 @@ struct fs_options {
  * ERR_EXISTS and changes nothing. */
 int fs_format(const struct fs_backend *b, const struct fs_cred *owner);
 
-/* The steps to version 3 may be repeated. After this one, no older program opens the file system.
+/* The steps to version 3 may be repeated. This one raises only the version.
  * ERR_RANGE: the counter is too high for version 3. Else errors as of fs_open. */
 int fs_raise_version(const struct fs_backend *b, struct msg *m);
-/* Raises version and counter, so that new files get near stripes. The nodes must refuse older
- * programs by then. It never gives ERR_RANGE. */
+/* Raises version and counter, so that new files get near stripes. The store must have level 8.
+ * It never gives ERR_RANGE. */
 int fs_raise_both(const struct fs_backend *b, struct msg *m);
 int fs_raise_sealed(const struct fs_backend *b, struct msg *m); /* only the version, of a standby */
+/* After a rescue: fs_raise_both, if the version or the counter has risen before. */
+int fs_restore_version(const struct fs_backend *b, struct msg *m);
+bool fs_key_needs_version_3(struct slice key);
 #define FS_VERSION_NEAR 3u
 int fs_read_version(const struct fs_backend *b, uint32_t *version, struct msg *m);
 

@@ -97,16 +97,23 @@ int fs__settle_version(struct fs *fs, struct msg *m)
 	return raise_to(fs, FS_FORMAT_VERSION, m);
 }
 
+/* The version rises before the counter, so it is read last. */
+static int read_both(struct fs *fs, uint32_t *version, uint64_t *counter, struct msg *m)
+{
+	int err = fs__counter_get(fs, counter);
+
+	if (err)
+		return msg_set(m, err, "cannot read the counter of inode numbers: %s", err_text(err));
+	return fs__read_system(fs, version, m);
+}
+
 int fs_raise_version(const struct fs_backend *b, struct msg *m)
 {
 	struct fs fs = {.b = *b};
 	uint64_t counter = 0;
 	uint32_t version = 0;
-	int err = fs__counter_get(&fs, &counter);
+	int err = read_both(&fs, &version, &counter, m);
 
-	if (err)
-		return msg_set(m, err, "cannot read the counter of inode numbers: %s", err_text(err));
-	err = fs__read_system(&fs, &version, m);
 	if (err || version == FS_VERSION_NEAR)
 		return err;
 	if (counter >= FS_COUNTER_STEP / 2) /* volumes keep a quarter of their numbers */
@@ -139,6 +146,20 @@ int fs_raise_both(const struct fs_backend *b, struct msg *m)
 	return err ? err : raise_counter(b, m);
 }
 
+/* A rescue lifts the counter above each number that has survived. So a low counter proves that no
+ * file has near stripes. */
+int fs_restore_version(const struct fs_backend *b, struct msg *m)
+{
+	struct fs fs = {.b = *b};
+	uint64_t counter = 0;
+	uint32_t version = 0;
+	int err = read_both(&fs, &version, &counter, m);
+
+	if (err || (version < FS_VERSION_NEAR && counter < FS_COUNTER_STEP))
+		return err;
+	return fs_raise_both(b, m);
+}
+
 /* A standby refuses reads of its live keys, but a condition tells the version. */
 int fs_raise_sealed(const struct fs_backend *b, struct msg *m)
 {
@@ -156,7 +177,7 @@ int fs_raise_sealed(const struct fs_backend *b, struct msg *m)
 
 /* ---- numbers that only version 3 may have ---- */
 
-static bool needs_version_3(struct slice key)
+bool fs_key_needs_version_3(struct slice key)
 {
 	struct fs_key_parts p;
 
@@ -167,10 +188,10 @@ static bool needs_version_3(struct slice key)
 static bool any_needs_version_3(const struct txn_mini *m)
 {
 	for (uint32_t i = 0; i < m->read_count; i++)
-		if (m->reads[i].kind == TXN_GET && needs_version_3(m->reads[i].key))
+		if (m->reads[i].kind == TXN_GET && fs_key_needs_version_3(m->reads[i].key))
 			return true;
 	for (uint32_t i = 0; i < m->mut_count; i++)
-		if (needs_version_3(m->muts[i].key))
+		if (fs_key_needs_version_3(m->muts[i].key))
 			return true;
 	return false;
 }

@@ -148,7 +148,22 @@ FSC_CASE(the_step_may_be_repeated)
 	}
 }
 
-/* A released program would hash the stripes of such a number. */
+FSC_CASE(a_rescue_restores_the_half_of_the_step_that_it_lost)
+{
+	uint64_t counter = 0;
+
+	CHECK_OK(fs_restore_version(&m->b, NULL));
+	CHECK_U64_EQ(version_of(m), 2);
+	set_counter(m->x, FS_COUNTER_STEP + 5000);
+	CHECK_OK(fs_restore_version(&m->b, NULL));
+	CHECK_U64_EQ(version_of(m), 3);
+	set_counter(m->x, 7000);
+	CHECK_OK(fs_restore_version(&m->b, NULL));
+	CHECK_OK(fs__counter_get(m->fs, &counter));
+	CHECK_U64_EQ(counter, FS_COUNTER_STEP + 7000);
+}
+
+/* A file of version 2 with such a number has hashed stripes. */
 FSC_CASE(version_2_refuses_the_numbers_of_version_3)
 {
 	const fs_ino high = fs__number(0, FS_COUNTER_STEP + 2);
@@ -172,6 +187,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(no_write_needs_a_second_group),
 	CHECK_TEST(a_wide_store_keeps_one_gib_near_unless_it_is_tight),
 	CHECK_TEST(the_step_may_be_repeated),
+	CHECK_TEST(a_rescue_restores_the_half_of_the_step_that_it_lost),
 	CHECK_TEST(version_2_refuses_the_numbers_of_version_3),
 };
 CHECK_MAIN(tests)

@@ -71,16 +71,22 @@ static int ensure_root(struct cli_session *s, const struct kv_rescue *r)
 			 "run this command again", err_text(err));
 }
 
-/* The rescue may have lost the file system's version, or its counter. A standby has no version. */
+/* The rescue may have lost the file system's version, or its counter. A standby has no version.
+ * Nodes of 0.7.0 may be below level 8, and then no file has near stripes. */
 static int ensure_version(struct cli_session *s, const struct kv_rescue *r)
 {
 	struct msg m = {""};
-	int err = kv_has(r->mark, KV_FEATURE_NEAR_STRIPES) ? fs_raise_both(&s->backend, &m) : 0;
+	int err = 0;
 
+	if (r->mark > KV_LEVEL_NEAR_STRIPES) /* the upgrade was finished */
+		err = fs_raise_version(&s->backend, &m);
+	if ((!err || err == ERR_RANGE) && kv_has(r->mark, KV_FEATURE_NEAR_STRIPES))
+		err = fs_restore_version(&s->backend, &m);
 	if (!err || err == ERR_READ_ONLY)
 		return CLI_OK;
 	return cli_error(cli_exit_code(err),
-			 "the store is rescued, but needs `paxfs upgrade --file-system`: %s", m.text);
+			 "the store is rescued, but its file system may lack its version (%s): run "
+			 "this command again", m.text);
 }
 
 static int decide(struct cli_session *s, const struct rescue_args *a, struct kv_rescue *r)

@@ -64,8 +64,7 @@ int mirror_restore(struct mirror *mi, uint64_t id, struct msg *m);
 /* ERR_NOSPACE: mirror_restore might write @free_bytes or more. */
 int mirror_check_space(struct mirror *mi, uint64_t id, uint64_t free_bytes, struct msg *m);
 
-/* The inode counter that the standby needs. For one of version 3, it makes the standby refuse older
- * clients. */
+/* The inode counter that the standby needs. For one of version 3, it gives the standby level 8. */
 int mirror_take_counter(struct mirror *mi, uint64_t *counter, struct msg *m);
 /* For a promotion: the step may be older than that counter, so its file system gets version 3. */
 int mirror_take_version(struct mirror *mi, const struct fs_backend *standby, struct msg *m);

@@ -163,29 +163,18 @@ static int notice_rescue(struct mirror *mi, struct msg *m)
 	return mirror_doubts_phase(&mi->site, &f) ? mirror_abandon(mi, m) : 0;
 }
 
-/* Gives only the fields of the report that need no release. */
-static int ask_leader(struct mirror *mi, struct kv_client *c, struct kv_report *out, struct msg *m)
-{
-	struct buf reply = BUF_INIT;
-	struct kv_report r = {0};
-	int err = kv_site_leader_report(c, &reply, m);
-
-	if (!err)
-		err = mirror_blame(m, kv_report_decode(buf_slice(&reply), &r),
-				   c == mi->standby ? "standby" : "source");
-	*out = (struct kv_report){.level = r.level, .mark = r.mark, .boot = r.boot};
-	kv_report_release(&r);
-	buf_release(&reply);
-	return err;
-}
-
 /* A node draws this number at each start. */
 static int read_boot(struct mirror *mi, uint64_t *boot, struct msg *m)
 {
-	struct kv_report r;
-	int err = ask_leader(mi, mi->standby, &r, m);
+	struct buf reply = BUF_INIT;
+	struct kv_report r = {0};
+	int err = kv_site_leader_report(mi->standby, &reply, m);
 
+	if (!err)
+		err = mirror_blame(m, kv_report_decode(buf_slice(&reply), &r), "standby");
 	*boot = r.boot;
+	kv_report_release(&r);
+	buf_release(&reply);
 	return err;
 }
 
@@ -230,18 +219,13 @@ int mirror_take_over_as_is(struct mirror *mi, struct msg *m)
 
 /* ---- version 3 of the file system ---- */
 
-/* Below level 8, so high a counter stems from use alone. */
-static int ask_if_raised(struct mirror *mi, struct kv_client *c, uint64_t counter, struct kv_report *r,
-			 struct msg *m)
-{
-	return counter < FS_COUNTER_STEP ? 0 : ask_leader(mi, c, r, m);
-}
-
-static int raise_level(struct mirror *mi, uint32_t level, struct msg *m)
+/* Nodes of 0.7.0 may be below level 8. If the standby has the level, the controller agrees at once,
+ * also while a node is down. */
+static int raise_level(struct mirror *mi, struct msg *m)
 {
 	struct kv_steer_route route = {mi->config.transport, mi->config.env, mi->config.endpoints,
 				       env_mono_ns(mi->config.env) + RENUMBER_NS};
-	struct kv_steer q = {KV_STEER_FINISH, .number = level};
+	struct kv_steer q = {KV_STEER_FINISH, .number = KV_LEVEL_NEAR_STRIPES};
 	struct buf papers = BUF_INIT;
 	int err;
 
@@ -249,26 +233,8 @@ static int raise_level(struct mirror *mi, uint32_t level, struct msg *m)
 	err = kv_steer_call(&route, &q, &papers, m);
 	buf_release(&papers);
 	return err ? msg_wrap(m, err, "the source's file system has version 3, so the standby needs "
-				      "`paxfs upgrade --file-system`")
+				      "level 8: see `paxfs upgrade` there")
 		   : 0;
-}
-
-/* The last try may have ended before all nodes of the standby had the level. If they have it, the
- * controller agrees at once, also while a node is down. A standby below level 8, such as a new one,
- * goes straight to its source's level if its program has that. Later levels are the operator's step. */
-static int take_level(struct mirror *mi, uint64_t counter, struct msg *m)
-{
-	struct kv_report standby = {0}, source = {0};
-	uint32_t level = KV_LEVEL_NEAR_STRIPES;
-	int err = ask_if_raised(mi, mi->standby, counter, &standby, m);
-
-	if (!err && standby.mark < level)
-		err = ask_if_raised(mi, mi->source, counter, &source, m);
-	if (err || (standby.mark < level && source.mark < level))
-		return err;
-	if (source.mark > level && source.mark <= standby.level)
-		level = source.mark;
-	return raise_level(mi, level, m);
 }
 
 /* After a failover, only one of the two may be raised. No number that either has shown comes again. */
@@ -279,7 +245,8 @@ int mirror_take_counter(struct mirror *mi, uint64_t *counter, struct msg *m)
 
 	if (err)
 		return msg_wrap(m, err, "the source");
-	err = take_level(mi, *counter, m);
+	if (*counter >= FS_COUNTER_STEP)
+		err = raise_level(mi, m);
 	if (!err)
 		err = kv_site_get_counter(mi->standby, &own, m);
 	if (!err && (own < FS_COUNTER_STEP) != (*counter < FS_COUNTER_STEP))
@@ -287,15 +254,45 @@ int mirror_take_counter(struct mirror *mi, uint64_t *counter, struct msg *m)
 	return err;
 }
 
+static int find_high_number(struct mirror *mi, bool *found, struct msg *m)
+{
+	struct kv_pager p;
+	int err = 0;
+
+	kv_pager_init(&p, mi->standby, (struct slice){0}, (struct slice){0});
+	p.skipped_kinds = KV_KINDS_OF_SITE | KV_KIND_BIT(FS_KIND_BLOCK);
+	p.keys_only = true;
+	while (!err && !*found && !p.done) {
+		err = kv_changes_next(&p, KV_STATE_EMPTY, mi->site.latest_id);
+		for (uint32_t i = 0; !err && i < p.count; i++)
+			*found |= fs_key_needs_version_3(p.items[i].key);
+	}
+	kv_pager_release(&p);
+	return mirror_blame(m, err, "standby");
+}
+
+/* If a step of version 2 has inodes with such numbers, its counter has risen by use alone. Version 3
+ * would look for their stripes in the wrong places. */
 int mirror_take_version(struct mirror *mi, const struct fs_backend *standby, struct msg *m)
 {
+	struct kv_pinned latest;
+	struct fs_backend step;
 	uint64_t counter = 0;
-	struct kv_report r = {0};
+	uint32_t version = 0;
+	bool is_by_use = false;
 	int err = kv_site_get_counter(mi->standby, &counter, m);
 
-	if (!err)
-		err = ask_if_raised(mi, mi->standby, counter, &r, m);
-	return err || !kv_has(r.mark, KV_FEATURE_NEAR_STRIPES) ? err : fs_raise_sealed(standby, m);
+	if (err || counter < FS_COUNTER_STEP)
+		return err;
+	if (!mi->site.latest_id) /* a former source, which still has its own files */
+		return fs_raise_sealed(standby, m);
+	kv_pinned_init(&latest, mi->standby, mi->site.latest_id);
+	fs_backend_pinned(&step, &latest, mi->config.env, mi->config.fibers);
+	err = fs_read_version(&step, &version, m);
+	if (err || version == FS_VERSION_NEAR)
+		return err == ERR_NOT_READY ? 0 : err;
+	err = find_high_number(mi, &is_by_use, m);
+	return err || is_by_use ? err : fs_raise_sealed(standby, m);
 }
 
 /* ---- vouching and undoing ---- */

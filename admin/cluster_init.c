@@ -277,18 +277,23 @@ static int wait_and_format(struct init_run *r, const char *endpoints)
 	return err;
 }
 
+/* Only a store without files has no reason to go back to the last release. */
+static uint32_t level_for(const struct init_run *r)
+{
+	if (r->formatted)
+		return KV_LEVEL;
+	return r->layout.version == KV_ROSTER_BORN ? KV_LEVEL_FLOOR : KV_LEVEL_ROSTER;
+}
+
 /* A cluster with a node of an older version stays at that node's level. */
 static int finish(struct init_run *r, const char *endpoints)
 {
 	struct kv_steer_route route = {r->transport, r->env, endpoints,
 				       env_mono_ns(r->env) + r->options->timeout_ns};
-	bool is_new = r->formatted || r->layout.version == KV_ROSTER_BORN; /* else it may go back */
-	struct kv_steer q = {KV_STEER_FINISH, .number = is_new ? KV_LEVEL_FINISHED : KV_LEVEL_ROSTER};
+	struct kv_steer q = {KV_STEER_FINISH, .number = level_for(r)};
 	struct buf reply = BUF_INIT;
 	int err = 0;
 
-	if (r->formatted && !r->options->standby) /* a standby takes its source's version */
-		q.number = KV_LEVEL;
 	for (uint32_t i = 0; i < r->layout.node_count && !err; i++) {
 		struct kv_report report = {0};
 
@@ -318,8 +323,7 @@ static int raise_file_system(struct init_run *r, const char *endpoints)
 		err = fs_raise_both(&b, r->msg);
 	}
 	kv_client_close(c);
-	return err ? msg_wrap(r->msg, err, "the store works, but needs `paxfs upgrade --file-system`")
-		   : 0;
+	return err ? msg_wrap(r->msg, err, "the store works, but needs `paxfs upgrade --finish`") : 0;
 }
 
 int cluster_init(struct admin *a, const char *endpoints, const struct cluster_init_options *o,
@@ -353,7 +357,8 @@ int cluster_init(struct admin *a, const char *endpoints, const struct cluster_in
 		a->host->explain_timeout(a, endpoints, m);
 	if (!err && (r.formatted || o->closed))
 		err = finish(&r, endpoints);
-	if (!err && kv_has(r.level, KV_FEATURE_NEAR_STRIPES))
+	/* A standby takes its source's version. */
+	if (!err && r.formatted && !o->standby && kv_has(r.level, KV_FEATURE_NEAR_STRIPES))
 		err = raise_file_system(&r, endpoints);
 	if (!err) {
 		memcpy(out->cluster, r.layout.cluster, KV_CLUSTER_ID_SIZE);

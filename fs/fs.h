@@ -173,6 +173,8 @@ int fs_raise_both(const struct fs_backend *b, struct msg *m);
 int fs_raise_sealed(const struct fs_backend *b, struct msg *m); /* only the version, of a standby */
 /* After a rescue: fs_raise_both, if the version or the counter has risen before. */
 int fs_restore_version(const struct fs_backend *b, struct msg *m);
+/* @is_raised: version and counter have both risen. Errors as of fs_open. */
+int fs_read_upgrade(const struct fs_backend *b, uint32_t *version, bool *is_raised, struct msg *m);
 bool fs_key_needs_version_3(struct slice key);
 #define FS_VERSION_NEAR 3u
 int fs_read_version(const struct fs_backend *b, uint32_t *version, struct msg *m);

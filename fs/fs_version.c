@@ -107,6 +107,17 @@ static int read_both(struct fs *fs, uint32_t *version, uint64_t *counter, struct
 	return fs__read_system(fs, version, m);
 }
 
+int fs_read_upgrade(const struct fs_backend *b, uint32_t *version, bool *is_raised, struct msg *m)
+{
+	struct fs fs = {.b = *b};
+	uint64_t counter = 0;
+	int err = read_both(&fs, version, &counter, m);
+
+	if (!err)
+		*is_raised = *version == FS_VERSION_NEAR && counter >= FS_COUNTER_STEP;
+	return err;
+}
+
 int fs_raise_version(const struct fs_backend *b, struct msg *m)
 {
 	struct fs fs = {.b = *b};

@@ -93,12 +93,11 @@ void census_tell_upgrade(const struct census *c, struct msg *m)
 
 	if (!c->has_papers && kv_survey_target(&c->survey, &c->roster) > 1)
 		return; /* the roster is a guess */
-	if (level < kv_level_to_finish(level))
+	if (level < KV_LEVEL)
 		msg_add(m,
 			"%sthe upgrade is unfinished (level %u of %u): `paxfs upgrade --finish` "
-			"enables %s; read `paxfs upgrade --help` first",
-			m->text[0] ? "; " : "", level, kv_level_to_finish(level),
-			kv_features_above(level, &(struct msg){0}));
+			"enables " CENSUS_NEWEST_FEATURES "; read `paxfs upgrade --help` first",
+			m->text[0] ? "; " : "", level, KV_LEVEL);
 }
 
 /* ---- copies ---- */

@@ -5,6 +5,9 @@
 #include "kv/roster/report.h"
 #include "observe/health/reach_judge.h"
 
+/* What users gain by KV_LEVEL. */
+#define CENSUS_NEWEST_FEATURES "locks and open files of read-only keys"
+
 struct census_node {
 	struct kv_report report;
 	char version[32]; /* of its program; "": not known */

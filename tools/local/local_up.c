@@ -525,11 +525,11 @@ void local_tell_up(const struct local_run *u, const struct local_args *a)
 		       command, endpoints);
 	printf("  look       %s status --endpoints %s\n", command, endpoints);
 	printf("  stop       %s%s local down --data %s\n", sudo, command, data);
-	if (shape.level < kv_level_to_finish(shape.level))
+	if (shape.level < KV_LEVEL)
 		printf("the upgrade is unfinished; read `paxfs upgrade --help` first.\n"
-		       "This enables %s, for good:\n"
+		       "This enables " CENSUS_NEWEST_FEATURES ", for good:\n"
 		       "  %s%s upgrade --finish --endpoints %s\n",
-		       kv_features_above(shape.level, &(struct msg){0}), sudo, command, endpoints);
+		       sudo, command, endpoints);
 	local_hint_owner(s);
 	if (u->refused_mount) {
 		tell_refusal(u, a->mount_options, command, data);

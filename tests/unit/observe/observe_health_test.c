@@ -92,16 +92,14 @@ static void levels(void)
 	static struct census c = {
 		.roster = {.version = 3, .level = 2, .replicas = 3, .nodes = listed, 3, &g, 1},
 		.has_papers = true};
-	static struct kv_group_report x = {KV_HOLDS_STATE, .epoch = 2, .level = 2};
-	static struct kv_report today = {.level = KV_LEVEL, .mark = 2, .groups = &x, .group_count = 1};
-	static struct kv_report older = {.level = 2, .groups = &x, .group_count = 1};
+	static struct kv_group_report x = {KV_HOLDS_STATE, .epoch = 2, .level = 8};
+	static struct kv_report today = {.level = KV_LEVEL, .mark = 8, .groups = &x, .group_count = 1};
+	static struct kv_report older = {.level = 8, .mark = 8, .groups = &x, .group_count = 1};
 
 	census = &c;
 	c.survey.of[1] = c.survey.of[2] = &today;
 	c.survey.of[3] = &older;
-	expect("", HEALTH_OK, "unfinished (level 2 of 7): `paxfs upgrade --finish` enables large");
-	today.mark = x.level = older.level = KV_LEVEL_LARGE;
-	expect("", HEALTH_OK, "(level 3 of 7): `paxfs upgrade --finish` enables cache=fsync, vol");
+	expect("", HEALTH_OK, "unfinished (level 8 of 9): `paxfs upgrade --finish` enables locks");
 	today.mark = x.level = KV_LEVEL;
 	expect("", HEALTH_WARNING, "2 of 3 copies: restart node 3 with a newer paxfs");
 	c.survey.of[3] = &today;

@@ -1,31 +1,30 @@
-/* `paxfs upgrade`: which levels the nodes speak, and the step to the next one. */
+/* `paxfs upgrade`: which levels the nodes speak, and the step to the newest level and file system. */
 #include <stdio.h>
 
 #include "base/err.h"
 #include "base/u64.h"
 #include "observe/recording/calls.h"
-#include "tools/commands/cluster/upgrade_fs.h"
 #include "tools/commands/commands.h"
 #include "tools/cli/sessions.h"
 #include "tools/cli/steering.h"
 #include "tools/output/table.h"
 
+#define LOOK_NS (3 * NS_PER_S) /* for the file system's version */
+
 static const char help[] =
-	"usage: paxfs upgrade [--check | --finish] [--without ID]\n"
-	"       paxfs upgrade --file-system [--check] [--without ID]\n\n"
+	"usage: paxfs upgrade [--check | --finish] [--without ID]\n\n"
 	"Shows which version each node and mount runs, and what holds the next level\n"
 	"back. Restart the nodes with the new program one by one. Until --finish they may\n"
-	"go back. Only admins see the mounts.\n\n"
-	"After --finish, --file-system makes writes to new large files faster. It waits\n"
-	"until no mount or command of 0.6 or older is left, and refuses those for good.\n"
-	"Then run --finish again, for the levels above 8.\n\n"
-	"If the store is below level 5:\n"
-	"Check your data BEFORE --finish. Up to 0.4.0, a damaged disk could leave copies\n"
-	"that lack records. Until the store has compared the copies, a move or a catch-up\n"
-	"can replace a whole copy by a short one. So keep this order:\n"
-	"  1. Restart the nodes with the new program and --scrub-interval 0.\n"
-	"  2. Check each copy: see docs/reference/release-notes.md#check-your-data.\n"
-	"  3. Remove that option, and run --finish.\n\n";
+	"go back to the last release. Only admins see the mounts.\n\n"
+	"--finish also gives the file system version 3, which makes writes to new large\n"
+	"files faster. If it is interrupted, run it again.\n\n"
+	"If the store was made by 0.4.0 or older, check your data before --finish:\n"
+	"see docs/reference/release-notes.md#check-your-data.\n\n";
+
+struct file_system {
+	uint32_t version; /* 0: unknown, as on a standby */
+	bool is_raised;
+};
 
 static bool is_passed_over(const struct kv_steer *q, uint32_t id)
 {
@@ -39,7 +38,7 @@ static bool find_obstacles(const struct steering *s, struct msg *m)
 {
 	const struct kv_roster *r = &s->census->roster;
 
-	if (census_level(s->census) >= s->request.number)
+	if (census_level(s->census) >= KV_LEVEL)
 		return false;
 	for (uint32_t i = 0; i < r->node_count; i++) {
 		uint32_t id = r->nodes[i].id;
@@ -48,7 +47,7 @@ static bool find_obstacles(const struct steering *s, struct msg *m)
 
 		if (r->nodes[i].state == KV_NODE_GONE)
 			continue;
-		if (report && report->level < s->request.number)
+		if (report && report->level < KV_LEVEL)
 			msg_add(m, "%snode %u runs an older paxfs: restart it with this one", gap, id);
 		else if (!report && !is_passed_over(&s->request, id))
 			msg_add(m, "%snode %u does not answer: start it, or add --without %u", gap, id,
@@ -118,69 +117,134 @@ static json_t *list_mounts(const struct steering *s, bool prints)
 	return mounts;
 }
 
-static int finish(struct steering *s)
+/* The listing needs no majority, and no role. So a failure only leaves the version unknown. */
+static struct file_system look_at_file_system(struct steering *s)
 {
-	int rc = steering_ask(s);
+	struct cli_session *c = s->session;
+	struct kv_client_config cfg = cli_client_config(c);
+	struct file_system f = {0};
+	struct kv_client *client;
+	struct fs_backend b;
 
-	if (rc != CLI_OK)
-		return rc;
-	/* An older controller grants the request, and stays at its own level. */
-	if (census_refresh(s->census) != 0 || census_level(s->census) < s->request.number)
-		return cli_error(CLI_FAILED, "not all groups confirm level %u: see `paxfs upgrade`, and "
-				 "run this command again", s->request.number);
-	return CLI_OK;
+	for (uint32_t i = 0; i < s->census->roster.group_count; i++)
+		if (!kv_survey_leader(&s->census->survey, &s->census->roster, i))
+			return f;
+	cfg.timeout_ns = cfg.connect_timeout_ns = u64_min(cfg.timeout_ns, LOOK_NS);
+	cfg.outwaits_claims = false;
+	if (kv_client_open(&cfg, &client, NULL) != 0)
+		return f;
+	fs_backend_kv(&b, client, cfg.env, cfg.fibers);
+	(void)fs_read_upgrade(&b, &f.version, &f.is_raised, NULL);
+	kv_client_close(client);
+	return f;
 }
 
-static int run_file_system(struct steering *s)
+/* ---- finishing ---- */
+
+static int raise_level(struct steering *s, uint32_t level)
 {
+	int rc;
+
+	s->request.number = level;
+	rc = steering_ask(s);
+	if (rc == CLI_OK && (census_refresh(s->census) != 0 || census_level(s->census) < level))
+		return cli_error(CLI_FAILED, "not all groups confirm level %u: see `paxfs upgrade`, and "
+				 "run this command again", level);
+	return rc;
+}
+
+/* A standby takes its source's version, and a blank store has none. */
+static int raise_file_system(struct cli_session *c, struct file_system *f, struct msg *m)
+{
+	int err;
+
+	fs_backend_kv(&c->backend, c->client, loop_env(c->loop), loop_fibers(c->loop));
+	err = fs_raise_version(&c->backend, m);
+	if (!err)
+		err = fs_raise_both(&c->backend, m);
+	if (!err)
+		*f = (struct file_system){FS_VERSION_NEAR, true};
+	return err == ERR_READ_ONLY || err == ERR_NOT_READY ? 0 : err;
+}
+
+/* The newest level comes last, because `health` knows only the level. A file system that cannot
+ * rise does not hold that level back. */
+static int finish(struct steering *s, struct file_system *f)
+{
+	struct cli_session *c = s->session;
+	int err, rc = cli_connect(c, CLI_ADMIN);
 	struct msg m = {""};
 
-	s->request.number = KV_LEVEL_NEAR_STRIPES;
-	if (census_level(s->census) < KV_LEVEL_FINISHED)
-		return cli_error(CLI_FAILED, "%s", err_text(ERR_LEVEL));
-	return find_obstacles(s, &m) ? cli_error(CLI_FAILED, "%s", m.text) : upgrade_fs(s, finish);
+	if (rc == CLI_OK && c->role < KV_ROLE_ADMIN)
+		rc = cli_lacks_role(c, "admin");
+	if (rc == CLI_OK && census_level(s->census) < KV_LEVEL_NEAR_STRIPES)
+		rc = raise_level(s, KV_LEVEL_NEAR_STRIPES);
+	if (rc != CLI_OK)
+		return rc;
+	err = raise_file_system(c, f, &m);
+	if (err && err != ERR_RANGE && err != ERR_NOSPACE)
+		return cli_failure(c, err, &m);
+	rc = raise_level(s, KV_LEVEL);
+	if (rc == CLI_OK && err)
+		return cli_error(CLI_FAILED, "level %u is in force, but %s", KV_LEVEL, m.text);
+	return rc;
+}
+
+/* ---- the command ---- */
+
+static void tell_state(const struct steering *s, struct file_system f, bool ready, struct msg *m)
+{
+	const struct census *c = s->census;
+	uint32_t level = census_level(c);
+	bool is_due = f.version && !f.is_raised;
+
+	if (level < KV_LEVEL) {
+		if (ready)
+			msg_add(m, "`paxfs upgrade --finish` %s level %u%s, for good",
+				kv_survey_target(&c->survey, &c->roster) == level
+					? "goes to"
+					: "has begun: run it again for",
+				KV_LEVEL, is_due ? " and version 3 of the file system" : "");
+		msg_add(m, ". Level %u enables " CENSUS_NEWEST_FEATURES, KV_LEVEL);
+		return;
+	}
+	if (is_due)
+		msg_add(m, "the upgrade is unfinished: `paxfs upgrade --finish` gives the file system "
+			   "version 3");
+	else if (!s->changes) /* nodes of this level may still run an older version */
+		msg_add(m, "there is no newer level");
+	else
+		msg_add(m, "the upgrade is finished%s",
+			f.version ? ", and the file system has version 3" : "");
+	for (uint32_t id = 1; id < NODES_MAX; id++)
+		if (census_is_cut_off(c, id))
+			msg_add(m, "; node %u runs an older paxfs: restart it with this one", id);
 }
 
 static int run(struct steering *s)
 {
-	const struct census *c = s->census;
 	struct msg m = {""};
-	uint32_t level, goal = kv_level_to_finish(census_level(c));
-	bool ready, prints = !s->options.json && !s->changes;
+	bool ready = !find_obstacles(s, &m), prints = !s->options.json && !s->changes;
+	struct file_system f = {0};
 	int rc = CLI_OK;
+	uint32_t level;
 	json_t *nodes;
 
-	s->request.number = goal;
-	ready = !find_obstacles(s, &m);
 	if (s->changes)
-		rc = ready ? finish(s) : cli_error(CLI_FAILED, "%s", m.text);
+		rc = ready ? finish(s, &f) : cli_error(CLI_FAILED, "%s", m.text);
+	else
+		f = look_at_file_system(s);
 	if (rc != CLI_OK)
 		return rc;
-	level = census_level(c);
-	if (level >= goal) /* nodes of this level may still run an older version */
-		msg_add(&m, s->changes || level < KV_LEVEL ? "the upgrade is finished"
-							   : "there is no newer level");
-	else if (ready)
-		msg_add(&m, "`paxfs upgrade --finish` %s level %u, for good",
-			kv_survey_target(&c->survey, &c->roster) == level
-				? "goes to"
-				: "has begun: run it again for",
-			goal);
-	for (uint32_t id = 1; level >= goal && id < NODES_MAX; id++)
-		if (census_is_cut_off(c, id))
-			msg_add(&m, "; node %u runs an older paxfs: restart it with this one", id);
-	if (level == KV_LEVEL_FINISHED)
-		msg_add(&m, ". `paxfs upgrade --file-system` makes new large files faster, opens the "
-			    "way to level %u, and refuses clients of 0.6 or older", KV_LEVEL);
-	if (level < goal)
-		msg_add(&m, ". Level %u enables %s", goal, kv_features_above(level, &(struct msg){0}));
-	if (!kv_has(level, KV_FEATURE_TALLY_VOTES))
-		msg_add(&m, ". Check your data first: see `paxfs upgrade --help`");
-	nodes = list_nodes(c, prints);
+	level = census_level(s->census);
+	tell_state(s, f, ready, &m);
+	nodes = list_nodes(s->census, prints);
+	/* `older_clients` is a released field. The nodes refuse such clients, so it is empty. */
 	rc = steering_tell(s,
-			   json_pack("{s:i, s:i, s:b, s:o, s:o?}", "level", (int)level,
-				     "newest_level", (int)u64_max(level, goal), "ready",
-				     ready, "nodes", nodes, "mounts", list_mounts(s, prints)),
+			   json_pack("{s:i, s:i, s:o?, s:b, s:[], s:o, s:o?}", "level", (int)level,
+				     "newest_level", (int)u64_max(level, KV_LEVEL), "file_system",
+				     f.version ? json_integer(f.version) : NULL, "ready", ready,
+				     "older_clients", "nodes", nodes, "mounts", list_mounts(s, prints)),
 			   "level %u is in force; %s", level, m.text);
 	return s->looks && !ready ? CLI_FAILED : rc;
 }
@@ -199,15 +263,12 @@ int cmd_upgrade(int argc, char **argv)
 	struct steering s = {.run = run, .request = {.op = KV_STEER_FINISH}};
 	bool file_system = false;
 	const struct cli_option options[] = {
-		{"--check",
-		 "exit with status 1 if a node holds the next level back;\n"
-		 "with --file-system, also if a client does",
-		 .set = &s.looks},
+		{"--check", "exit with status 1 if a node holds the next level back", .set = &s.looks},
 		{"--finish",
 		 "put the new level in force. Then the store has all\n"
 		 "features, and older programs refuse its directories",
 		 .set = &s.changes},
-		{"--file-system", "give the file system version 3, and the store level 8",
+		{"--file-system", "another name for --finish; --check overrides it",
 		 .set = &file_system},
 		{"--without ID", "skip this dead node; or several: 2,5", .take = take_without,
 		 .to = &s.request},
@@ -218,9 +279,6 @@ int cmd_upgrade(int argc, char **argv)
 		return l.status;
 	if (s.looks && s.changes)
 		return cli_usage("upgrade", "give either --check or --finish");
-	if (file_system && s.changes)
-		return cli_usage("upgrade", "run --finish first, and then --file-system");
-	if (file_system)
-		s.run = run_file_system;
+	s.changes |= file_system && !s.looks;
 	return l.count ? cli_unexpected("upgrade", l.words[0]) : steering_run(&s);
 }

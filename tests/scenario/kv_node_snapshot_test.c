@@ -516,7 +516,7 @@ static struct kv_group_report report_of_group_1(void)
 	struct kv_group_report x;
 	struct kv_report r;
 
-	kv__report_encode(here, KV_LEVEL, true, &bytes);
+	kv__report_encode(here, &bytes);
 	CHECK_OK(kv_report_decode(buf_slice(&bytes), &r));
 	x = r.groups[1];
 	kv_report_release(&r);

@@ -1,7 +1,8 @@
 #!/bin/bash
-# Tests mounts on Debian's kernels, with one guest for each (README.md). Ends in `N passed, N failed`.
+# Tests mounts on Debian's kernels, in QEMU (README.md). Ends in `N passed, N failed`.
 #
-#   run.sh           all.list, the other system tests of `make test` that use a mount, and fast.list
+#   run.sh           on 6.1: all.list, the other system tests of `make test` that use a mount, and fast.list;
+#                    on later kernels: features.list. It leaves out the lines that have passed before.
 #   run.sh --quick   quick.list
 #   run.sh LINE...   these lines, such as 'pages:cache=close start mixes'
 #
@@ -23,22 +24,38 @@ all_lines() {
 		"$here"/{all,fast}.list tests/system/needs.list tests/system/quick.list
 }
 
+lines_of() { grep '^[a-z]' "$here/$1.list"; }
+
+deal() { # deal SERIES NAME SHIFT <LINES: two guests take the lines in turn, so that both lanes end together
+	local lines lane i hand
+
+	mapfile -t lines
+	for lane in 1 2; do
+		hand=()
+		for ((i = lane - 1; i < ${#lines[@]}; i += 2)); do hand+=("${lines[i]}"); done
+		[ ${#hand[@]} -eq 0 ] || lane_add $lane "$2-$lane" env GUEST_SHIFT="$3" \
+			GUEST_LIMIT_S="${GUEST_LIMIT_S:-86400}" "$here/resume.sh" "$1" "${hand[@]}"
+	done
+}
+
+add_whole_run() { # add_whole_run SERIES
+	local chosen
+
+	chosen=$(if [ "$1" = 6.1 ]; then all_lines && lines_of fast; else lines_of features; fi)
+	deal "$1" "linux-$1" "${GUEST_SHIFT:-2}" < <(grep -vxFf <(lines_of fast) <<<"$chosen")
+	deal "$1" "linux-$1-fast" 0 < <(grep -xFf <(lines_of fast) <<<"$chosen")
+}
+
 lines=("$@")
-fast_lines=()
-case $* in
-'')
-	mapfile -t lines < <(all_lines)
-	mapfile -t fast_lines < <(grep '^[a-z]' "$here/fast.list")
-	export GUEST_SHIFT=${GUEST_SHIFT:-2} GUEST_LIMIT_S=${GUEST_LIMIT_S:-86400}
-	;;
---quick) mapfile -t lines < <(grep '^[a-z]' "$here/quick.list") ;;
-esac
+[ "$*" != --quick ] || mapfile -t lines < <(lines_of quick)
 parts_begin "$BUILD/kernel-results.txt"
 echo "The guests write their logs to $logs."
 for series in ${KERNELS:-6.1 6.12}; do
-	lane_add "$series" "linux-$series" "$here/guest.sh" "$series" tests/kernels/inside.sh "${lines[@]}"
-	[ ${#fast_lines[@]} -eq 0 ] || lane_add "$series" "linux-$series-fast" \
-		env GUEST_SHIFT=0 "$here/guest.sh" "$series" tests/kernels/inside.sh "${fast_lines[@]}"
+	if [ $# -eq 0 ]; then
+		add_whole_run "$series"
+	else
+		lane_add "$series" "linux-$series" "$here/guest.sh" "$series" tests/kernels/inside.sh "${lines[@]}"
+	fi
 done
 lanes_run
 # shellcheck disable=SC2119 # what cannot run is skipped

@@ -148,7 +148,8 @@ $(HELPER_BIN): $(BUILD)/%: $(BUILD)/%_main.o $(call libs_of,tools)
 
 $(BUILD)/mount/%.o $(BUILD)/tests/%.o: CPPFLAGS += $(FUSE_CFLAGS)
 $(BUILD)/tests/%.o: CONVERSION :=
-$(BUILD)/observe/console/console_page.o: $(wildcard observe/console/page/*)
+# ccache 4.7 does not notice a change of a file that #embed names.
+$(BUILD)/observe/console/console_page.o: export CCACHE_DISABLE := 1
 
 $(BUILD)/%.o: %.c
 	@mkdir -p $(@D)

@@ -10,39 +10,65 @@
 
 /* ---- files ---- */
 
-/* clang-format off */
-#define PAGE_FILES(X) \
-	X(html, "/", "index.html", "text/html") \
-	X(icon, "/icon.svg", "icon.svg", "image/svg+xml") \
-	X(style, "/console.css", "console.css", "text/css") \
-	X(console, "/console.js", "console.js", "text/javascript") \
-	X(charts, "/charts.js", "charts.js", "text/javascript") \
-	X(dom, "/dom.js", "dom.js", "text/javascript") \
-	X(lists, "/lists.js", "lists.js", "text/javascript") \
-	X(map, "/map.js", "map.js", "text/javascript") \
-	X(mounts, "/mounts.js", "mounts.js", "text/javascript") \
-	X(shards, "/shards.js", "shards.js", "text/javascript") \
-	X(units, "/units.js", "units.js", "text/javascript")
+static const uint8_t index_html[] = {
+#embed "page/index.html"
+};
+static const uint8_t icon_svg[] = {
+#embed "page/icon.svg"
+};
+static const uint8_t console_css[] = {
+#embed "page/console.css"
+};
+static const uint8_t console_js[] = {
+#embed "page/console.js"
+};
+static const uint8_t charts_js[] = {
+#embed "page/charts.js"
+};
+static const uint8_t dom_js[] = {
+#embed "page/dom.js"
+};
+static const uint8_t lists_js[] = {
+#embed "page/lists.js"
+};
+static const uint8_t map_js[] = {
+#embed "page/map.js"
+};
+static const uint8_t mounts_js[] = {
+#embed "page/mounts.js"
+};
+static const uint8_t shards_js[] = {
+#embed "page/shards.js"
+};
+static const uint8_t units_js[] = {
+#embed "page/units.js"
+};
 
-#define EMBED(id, path, file, type) \
-	extern const char page_##id[] __attribute__((visibility("hidden"))); \
-	__asm__(".pushsection .rodata\n.globl page_" #id "\npage_" #id ":\n" \
-		".incbin \"observe/console/page/" file "\"\n.byte 0\n.popsection");
-#define LIST(id, path, file, type) {path, type "; charset=utf-8", page_##id},
-/* clang-format on */
-
-PAGE_FILES(EMBED)
+#define PAGE_FILE(path, type, bytes) {path, type "; charset=utf-8", {bytes, sizeof(bytes)}}
 
 static struct page_file {
-	const char *path, *type, *text;
-} files[] = {PAGE_FILES(LIST)};
+	const char *path, *type;
+	struct slice text;
+} files[] = {
+	PAGE_FILE("/", "text/html", index_html),
+	PAGE_FILE("/icon.svg", "image/svg+xml", icon_svg),
+	PAGE_FILE("/console.css", "text/css", console_css),
+	PAGE_FILE("/console.js", "text/javascript", console_js),
+	PAGE_FILE("/charts.js", "text/javascript", charts_js),
+	PAGE_FILE("/dom.js", "text/javascript", dom_js),
+	PAGE_FILE("/lists.js", "text/javascript", lists_js),
+	PAGE_FILE("/map.js", "text/javascript", map_js),
+	PAGE_FILE("/mounts.js", "text/javascript", mounts_js),
+	PAGE_FILE("/shards.js", "text/javascript", shards_js),
+	PAGE_FILE("/units.js", "text/javascript", units_js),
+};
 
 static void serve_file(void *ctx, struct http_call *call)
 {
 	const struct page_file *f = ctx;
 
 	call->type = f->type;
-	buf_add_slice(&call->body, slice_str(f->text));
+	buf_add_slice(&call->body, f->text);
 }
 
 void console__route(struct http *h, http_fn *state, http_fn *history, void *ctx)

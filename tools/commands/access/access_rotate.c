@@ -225,7 +225,6 @@ static int finish(struct rotating *x)
 		return CLI_OK;
 	}
 	fputs("These clients know only the old key, and will fail at their next connection:\n"
-	      "  mounts and commands of paxfs 0.4.0 or older (see `paxfs clients`)\n"
 	      "  machines that have not used the store since the rotation\n"
 	      "  programs that start with a key file from before the rotation\n"
 	      "First put the new key into the line `cluster` of each mount's key file and each\n"
@@ -300,11 +299,6 @@ static int rotate(struct access_args *a)
 
 	if (rc != CLI_OK)
 		return rc;
-	if (!kv_has(census_level(a->census), KV_FEATURE_ROTATION)) { /* every node needs the mark */
-		struct msg m;
-
-		return cli_error(kv_feature_refuse(KV_FEATURE_ROTATION, CLI_FAILED, &m), "%s", m.text);
-	}
 	x = mem_must_alloc(sizeof(*x));
 	x->args = a;
 	x->out = a->options.json ? stderr : stdout;

@@ -88,14 +88,8 @@ static int add_volume(struct access_args *a, const struct mounted_path *p)
 
 int access_find_volumes(struct access_args *a)
 {
-	int rc;
+	int rc = cli_connect(a->session, CLI_FS);
 
-	if (!census_has(a->census, KV_FEATURE_TENANTS))
-		return cli_error(CLI_FAILED, "--volume needs level %u: see `paxfs upgrade`",
-				 KV_LEVEL_TENANTS);
-	if (a->pass.tenancy.writes && !census_has(a->census, KV_FEATURE_WRITERS))
-		return cli_error(CLI_FAILED, KV_ADVICE_WRITERS);
-	rc = cli_connect(a->session, CLI_FS);
 	for (uint32_t i = 0; rc == CLI_OK && i < a->volume_count; i++)
 		rc = add_volume(a, &a->volumes[i]);
 	return rc;

@@ -96,7 +96,8 @@ static const struct kv_scrub *shown(const struct steering *s, const struct scrub
 	return s->waits && g->number && g->ended.number >= g->number ? &g->ended : &g->record;
 }
 
-/* Below level 6, a running scrub tells only one damaged node of the last, and whether it missed any. */
+/* Of a scrub that ended below level 6, the stored record has only one damaged node, and whether it
+ * missed any. */
 static bool lacks_last(const struct steering *s, const struct scrubbed *g)
 {
 	return shown(s, g)->running && g->ended.number + 1 != g->record.number;
@@ -358,8 +359,7 @@ static json_t *list_unreadable(struct steering *s, struct sums *sum)
 	for (uint32_t i = 0; i < x->count; i++)
 		if (sum->has_damage[i])
 			bad_blocks_find(s, i, &(struct kv_id_set){0}, &groups[i]);
-	if (census_has(s->census, KV_FEATURE_LOST_BLOCKS))
-		bad_blocks_find_lost(s, &groups[x->count]);
+	bad_blocks_find_lost(s, &groups[x->count]);
 	sum->lost = groups[x->count].count;
 	if (groups[x->count].err && !sum->missed) /* that node may know of more */
 		sum->missed = 1;
@@ -405,8 +405,6 @@ static int run(struct steering *s)
 	struct scrubbing *x;
 	int rc;
 
-	if (!census_has(s->census, KV_FEATURE_SCRUB))
-		return cli_error(CLI_FAILED, "scrub: %s", err_text(ERR_LEVEL));
 	x = s->ctx = mem_must_alloc(sizeof(*x));
 	x->count = s->census->roster.group_count;
 	x->led_ns = env_mono_ns(loop_env(s->session->loop));

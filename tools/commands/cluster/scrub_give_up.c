@@ -251,13 +251,8 @@ static int run(struct steering *s, struct loss *x)
 int scrub_give_up(struct steering *s)
 {
 	struct loss x = {.group_count = s->census->roster.group_count, .dead = s->ctx};
-	struct msg m = {""};
 	int rc;
 
-	if (!census_has(s->census, KV_FEATURE_LOST_BLOCKS)) {
-		(void)kv_feature_refuse(KV_FEATURE_LOST_BLOCKS, ERR_LEVEL, &m);
-		return cli_error(CLI_FAILED, "%s", m.text);
-	}
 	x.groups = mem_must_alloc(x.group_count * sizeof(*x.groups));
 	s->ctx = &x;
 	rc = find(s, &x);

@@ -45,8 +45,8 @@ static void ask(struct steering *s, struct tallies *x, const char *body)
 	for (uint32_t i = 0; i < a.count; i++) {
 		if (!a.of[i].err)
 			take_answer(x, a.of[i].e.body, now_ns(s));
-		if (a.of[i].err == ERR_ACCESS)
-			x->refusal = ERR_ACCESS;
+		if (a.of[i].err == ERR_ACCESS || a.of[i].err == ERR_LEVEL)
+			x->refusal = a.of[i].err;
 	}
 	x->asked = true;
 	kv_answers_release(&a);
@@ -67,13 +67,9 @@ static struct tallies *tallies_new(struct steering *s)
 
 json_t *scrub_tallies(struct steering *s)
 {
-	int copies, counted = 0, trusted = 0;
-	struct tallies *x;
+	struct tallies *x = tallies_new(s);
+	int copies = (int)x->count, counted = 0, trusted = 0;
 
-	if (!census_has(s->census, KV_FEATURE_TALLY_VOTES))
-		return NULL;
-	x = tallies_new(s);
-	copies = (int)x->count;
 	for (int i = 0; i < copies; i++) {
 		counted += x->copies[i].told.counted;
 		trusted += x->copies[i].told.trusted;
@@ -161,13 +157,9 @@ static int tell(struct steering *s, const struct tallies *x)
 
 int scrub_recount(struct steering *s)
 {
-	struct tallies *x;
-	int rc;
+	struct tallies *x = s->ctx = tallies_new(s);
+	int rc = begin(s, x);
 
-	if (!census_has(s->census, KV_FEATURE_TALLY_VOTES))
-		return cli_error(CLI_FAILED, "scrub --recount: %s", err_text(ERR_LEVEL));
-	x = s->ctx = tallies_new(s);
-	rc = begin(s, x);
 	if (rc == CLI_OK)
 		rc = steering_await(s, look);
 	if (rc == CLI_OK)

@@ -5,8 +5,7 @@
 #include "tools/cli/steering.h"
 
 int scrub_recount(struct steering *s); /* a `run` of struct steering */
-/* For --status: prints a line, unless the output is JSON. The caller owns the result; it is NULL
- * below level 5. */
+/* For --status: prints a line, unless the output is JSON. The caller owns the result. */
 json_t *scrub_tallies(struct steering *s);
 
 #endif

@@ -274,8 +274,6 @@ static void advise(const struct census *c, uint32_t group, struct msg *m)
 	}
 	if (census_is_cut_off(c, id))
 		msg_add(m, "restart node %u with a newer paxfs", id);
-	else if (c->roster.level == 1)
-		msg_add(m, "add a node after `paxfs upgrade --finish --without %u`", id);
 	else if (kv_plan_check_leaving(&c->roster, &c->survey, id, NULL) != 0)
 		msg_add(m, "add a node");
 	else if (!c->survey.of[id] && kv_roster_node(&c->roster, id)->state == KV_NODE_ACTIVE)
@@ -385,9 +383,7 @@ bool census_has_one_copy(const struct census *c, struct msg *m)
 	if (group == r->group_count)
 		return false;
 	msg_add(m, "the store keeps only one copy, so a lost disk loses data: ");
-	if (r->level == 1)
-		msg_add(m, "more copies need `paxfs upgrade --finish`");
-	else if (r->replicas == 1)
+	if (r->replicas == 1)
 		msg_add(m, "%srun `paxfs balance --replicas 3`",
 			count_active(r) < 3 ? "grow to 3 nodes, and " : "");
 	else

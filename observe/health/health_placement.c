@@ -34,10 +34,6 @@ static void tell(const struct crowded *x, struct msg *m)
 
 static const char *advice(const struct kv_roster *r, const struct kv_crowd *c)
 {
-	if (c->needs_upgrade)
-		return "copies move apart once all nodes run this version, see `paxfs upgrade`";
-	if (r->level < KV_LEVEL_ROSTER)
-		return "copies can move apart after `paxfs upgrade --finish`";
 	if (!r->balance || r->groups[c->group].pinned || r->groups[c->group].leader)
 		return "let the copies move apart with `paxfs balance --on`";
 	return "the copies will move apart, see `paxfs balance --wait`";

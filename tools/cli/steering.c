@@ -149,7 +149,7 @@ static bool census_grants(const struct steering *s)
 	return err == 0;
 }
 
-static int ask(struct steering *s)
+int steering_ask(struct steering *s)
 {
 	uint64_t until_ns = u64_min(now_ns(s) + KV_SILENT_NS, deadline_ns(s));
 	char *addresses = census_addresses(s->census);
@@ -176,14 +176,6 @@ static int ask(struct steering *s)
 	if (cli_exit_code(err) == CLI_UNREACHABLE && cli_store_trouble(s->session) != CLI_OK)
 		return CLI_UNREACHABLE;
 	return err ? cli_failure(s->session, err, &m) : CLI_OK;
-}
-
-/* An older steward could not even read the requests of level 3. */
-int steering_ask(struct steering *s)
-{
-	if (s->request.op >= KV_STEER_SPLIT && !census_has(s->census, KV_FEATURE_SHARDS))
-		return cli_error(CLI_FAILED, "%s", err_text(ERR_LEVEL));
-	return ask(s);
 }
 
 static bool meta_has_majority(const struct census *c)

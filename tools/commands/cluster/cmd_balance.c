@@ -107,10 +107,6 @@ static void tell_limits(const struct census *c, struct msg *m)
 		if (n->state == KV_NODE_ACTIVE && !c->survey.of[n->id])
 			msg_add(m, "; node %u does not answer", n->id);
 	}
-	if (r->level == 1)
-		msg_add(m, "; moves need `paxfs upgrade --finish`");
-	else if (!census_has(c, KV_FEATURE_SHARDS))
-		msg_add(m, "; shards change only after `paxfs upgrade --finish`");
 	if (!r->balance)
 		msg_add(m, "; the balancer is off, except for repairs");
 	if (pinned)

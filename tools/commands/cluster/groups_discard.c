@@ -30,8 +30,6 @@ static int check(const struct census *c, uint32_t group, uint32_t node)
 				 "node %u does not answer: start it, or give up all its copies with "
 				 "`paxfs nodes replace %u`",
 				 node, node);
-	if (!kv_has(c->survey.of[node]->level, KV_FEATURE_KEPT_COPIES))
-		return cli_error(CLI_FAILED, "node %u runs an older paxfs: upgrade it first", node);
 	if (!kv_is_kept(&c->survey, &c->roster, group, node))
 		return cli_error(CLI_FAILED,
 				 "node %u has no kept copy of group %u: `paxfs health` names them", node,

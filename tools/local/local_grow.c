@@ -31,23 +31,6 @@ static int steer(struct growth *g, int (*run)(struct steering *s))
 
 /* ---- before the new nodes start ---- */
 
-static int finish_upgrade(struct steering *s)
-{
-	int rc;
-
-	for (uint32_t id = 1; id < NODES_MAX; id++)
-		if (s->census->nodes[id].report.level == 1)
-			return cli_error(CLI_FAILED,
-					 "node %u still runs an older paxfs: run `paxfs "
-					 "local down`, and then this command again",
-					 id);
-	s->request = (struct kv_steer){.op = KV_STEER_FINISH, .number = KV_LEVEL_ROSTER};
-	rc = steering_ask(s);
-	if (rc == CLI_OK)
-		puts("level 2 is in force: older versions no longer open this store");
-	return rc;
-}
-
 /* An interrupted run may have left a pass for this id, so the name tells the roster's version. */
 static int invite(struct steering *s, const struct local_store *store, uint32_t id)
 {
@@ -73,8 +56,11 @@ static int plan_nodes(struct steering *s)
 	struct local_store *store = &g->run.store;
 	const struct kv_roster *r = &s->census->roster;
 	uint32_t id = store->nodes[store->node_count - 1].id;
-	int rc = r->level < KV_LEVEL_ROSTER ? finish_upgrade(s) : CLI_OK;
+	int rc = CLI_OK;
 
+	s->request = (struct kv_steer){.op = KV_STEER_FINISH, .number = KV_LEVEL_ROSTER};
+	if (r->level < KV_LEVEL_ROSTER) /* an old store has just started, and is still rising */
+		rc = steering_ask(s);
 	s->request = (struct kv_steer){.op = KV_STEER_REPLICAS, .number = COPIES};
 	if (rc == CLI_OK && r->replicas < COPIES && store->node_count < COPIES)
 		rc = steering_ask(s);

@@ -24,7 +24,7 @@ static const char help[] =
 	"  up      starts the store. The first run creates it. With one node and a\n"
 	"          mount, a single process runs both.\n"
 	"  grow    adds nodes until there are 3, or N, and waits until they have their\n"
-	"          share. The mount stays. It takes a store of level 1 to level 2.\n"
+	"          share. The mount stays.\n"
 	"  down    unmounts the store and stops its processes. The data stays. If\n"
 	"          programs use the mount, the command names them and asks whether to go\n"
 	"          on; without a terminal it gives them 10 seconds to finish.\n"

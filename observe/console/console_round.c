@@ -71,18 +71,6 @@ static int ask_history(void *ctx, uint32_t index)
 	return 0;
 }
 
-static int ask_old_node_again(void *ctx, uint32_t index)
-{
-	struct round *r = ctx;
-	struct kv_answer *a = &r->answers[REPORT].of[index];
-	struct dec d;
-
-	dec_init(&d, a->e.body);
-	if (!a->err && dec_u32(&d) == KV_REPORT_ACCOUNT_LEVEL)
-		ask(r->way, a, KV_REPORT, KV_REPORT_ACCOUNT);
-	return 0;
-}
-
 static int ask_question(struct round *r, enum question which)
 {
 	const struct kv_question q = {r->way->transport, questions[which].type,
@@ -90,8 +78,6 @@ static int ask_question(struct round *r, enum question which)
 	struct kv_answers *all = &r->answers[which];
 
 	(void)kv_ask_all(&q, WAIT_NS, all);
-	if (which == REPORT)
-		(void)kv_fan_out(all->count, ask_old_node_again, r);
 	for (uint32_t i = 0; i < all->count; i++) {
 		const struct kv_answer *a = &all->of[i];
 
@@ -132,7 +118,7 @@ static void take_node(struct round *r, const struct kv_answer *report, struct kv
 	int err = census_use_report(&r->census, report->node, report->err, report->e.body);
 	struct reach_node n;
 
-	if (!status->err && err != ERR_UNSUPPORTED)
+	if (!status->err)
 		kv_answer_fail(status, err);
 	reach_take_status(&n, status, status->address);
 	r->census.nodes[n.id].frozen = n.frozen;

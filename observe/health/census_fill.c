@@ -1,16 +1,11 @@
 /* Puts the nodes' answers into a census. */
-#include <stdio.h>
-
 #include "base/err.h"
-#include "base/mem.h"
 #include "observe/health/census_judge.h"
 
 int census_use_report(struct census *c, uint32_t id, int err, struct slice answer)
 {
 	struct kv_report *r = &c->nodes[id].report;
 
-	if (err == ERR_UNSUPPORTED)
-		r->level = 1;
 	if (!err)
 		err = kv_report_decode(answer, r);
 	if (!err && (r->node != id || !kv_report_fits(r, &c->roster))) {
@@ -20,24 +15,6 @@ int census_use_report(struct census *c, uint32_t id, int err, struct slice answe
 	if (!err)
 		c->survey.of[id] = r;
 	return err;
-}
-
-static void report_of_status(const struct census *c, const struct kv_node_status *s, struct kv_report *r)
-{
-	*r = (struct kv_report){.level = 1,
-				.node = s->node,
-				.uptime_ns = s->uptime_ns,
-				.disk_total = s->disk_total,
-				.disk_free = s->disk_free,
-				.group_count = c->roster.group_count};
-	r->groups = mem_must_alloc(sizeof(*r->groups) * r->group_count);
-	for (const struct kv_group_status *g = s->groups; g < s->groups + s->group_count; g++)
-		if (g->group < r->group_count)
-			r->groups[g->group] = (struct kv_group_report){.holds = KV_HOLDS_STATE,
-								       .epoch = 1,
-								       .commit = g->commit,
-								       .applied = g->applied,
-								       .serving = g->serving};
 }
 
 uint64_t census_disk_used(const struct kv_node_status *s)
@@ -59,12 +36,6 @@ void census_use_status(struct census *c, const struct kv_node_status *s)
 	memcpy(n->version, s->version, sizeof(n->version));
 	n->disk_used = census_disk_used(s);
 	census_use_logs(c, s);
-	if (n->report.level == 1 && c->roster.level == 1) {
-		report_of_status(c, s, &n->report);
-		c->survey.of[s->node] = &n->report;
-	} else if (n->report.level == 1) {
-		snprintf(n->why, sizeof(n->why), "it runs an older paxfs");
-	}
 	for (uint32_t i = 0; i < s->group_count; i++) /* these sizes are newer */
 		if (s->groups[i].group < n->report.group_count)
 			n->report.groups[s->groups[i].group].bytes = s->groups[i].bytes;

@@ -68,30 +68,23 @@ uint32_t census_level(const struct census *c)
 
 bool census_has(const struct census *c, enum kv_feature f)
 {
-	CHECK(kv_feature_source(f) != KV_BY_PROGRAM);
 	if (kv_feature_source(f) == KV_BY_MARK)
 		return kv_has(kv_survey_target(&c->survey, &c->roster), f);
 	return kv_has(census_level(c), f);
-}
-
-bool census_knows_shards(const struct census *c)
-{
-	return c->has_papers || !kv_has(kv_survey_target(&c->survey, &c->roster), KV_FEATURE_SHARDS);
 }
 
 bool census_is_cut_off(const struct census *c, uint32_t id)
 {
 	const struct kv_report *r = c->survey.of[id];
 
-	return r && r->level >= KV_LEVEL_ROSTER && r->level < KV_LEVEL &&
-	       r->level < kv_survey_target(&c->survey, &c->roster);
+	return r && r->level < KV_LEVEL && r->level < kv_survey_target(&c->survey, &c->roster);
 }
 
 void census_tell_upgrade(const struct census *c, struct msg *m)
 {
 	uint32_t level = census_level(c);
 
-	if (!c->has_papers && kv_survey_target(&c->survey, &c->roster) > 1)
+	if (!c->has_papers)
 		return; /* the roster is a guess */
 	if (level < KV_LEVEL)
 		msg_add(m,

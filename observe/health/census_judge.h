@@ -51,7 +51,6 @@ void census_tell_backlog(struct census_backlog b, struct msg *m);	     /* adds i
 
 /* ---- census_judge.c ---- */
 uint32_t census_level(const struct census *c); /* in force */
-bool census_knows_shards(const struct census *c); /* else its map may be a wrong guess */
 bool census_is_cut_off(const struct census *c, uint32_t id); /* it answers, but missed an upgrade */
 const char *census_state_name(enum kv_node_state state);
 

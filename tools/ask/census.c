@@ -18,13 +18,6 @@ static void take_report(struct census *c, struct kv_answer *q)
 		kv_answer_fail(q, err);
 }
 
-static void take_account(struct census *c, struct kv_answer *q)
-{
-	c->survey.of[q->node] = NULL;
-	kv_report_release(&c->nodes[q->node].report);
-	take_report(c, q);
-}
-
 static void take_status(struct census *c, struct kv_answer *q)
 {
 	struct reach_node n;
@@ -36,16 +29,13 @@ static void take_status(struct census *c, struct kv_answer *q)
 	kv_node_status_release(&n.status);
 }
 
-static bool is_asked(const struct census *c, const struct kv_roster_node *n, uint8_t type,
-		     const char *body)
+static bool is_asked(const struct census *c, const struct kv_roster_node *n, uint8_t type)
 {
 	const struct census_node *x = &c->nodes[n->id];
 
-	if (strcmp(body, KV_REPORT_ACCOUNT) == 0)
-		return x->report.level == KV_REPORT_ACCOUNT_LEVEL;
 	if (type == KV_REPORT)
 		return n->state != KV_NODE_GONE && !x->passed_over;
-	return x->report.level == 1 || (x->report.level > 1 && !x->version[0]);
+	return c->survey.of[n->id] && !x->version[0];
 }
 
 static int ask_nodes(struct census *c, uint8_t type, const char *body,
@@ -55,7 +45,7 @@ static int ask_nodes(struct census *c, uint8_t type, const char *body,
 	int err;
 
 	for (uint32_t i = 0; i < c->roster.node_count; i++)
-		if (is_asked(c, &c->roster.nodes[i], type, body))
+		if (is_asked(c, &c->roster.nodes[i], type))
 			kv_answers_add(&a, c->roster.nodes[i].id, c->roster.nodes[i].address);
 	err = reach_all(&c->way, type, slice_str(body), &a);
 	for (uint32_t i = 0; !err && i < a.count; i++) {
@@ -129,8 +119,6 @@ int census_refresh(struct census *c)
 	do {
 		census_drop_reports(c);
 		err = ask_nodes(c, KV_REPORT, KV_REPORT_WHOLE, take_report);
-		if (!err)
-			err = ask_nodes(c, KV_REPORT, KV_REPORT_ACCOUNT, take_account);
 	} while (!err && ++rounds < ROUNDS_MAX && fetch_newer_roster(c));
 	if (!err)
 		err = ask_nodes(c, KV_STATUS, "", take_status);

@@ -1,5 +1,4 @@
-/* A census: the newest roster that any node has, and each node's report. It needs no majority. For a
- * node of level 1 it makes the report from that node's status. */
+/* A census: the newest roster that any node has, and each node's report. It needs no majority. */
 #ifndef PAXFS_TOOLS_ASK_CENSUS_H
 #define PAXFS_TOOLS_ASK_CENSUS_H
 

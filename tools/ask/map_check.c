@@ -109,7 +109,7 @@ static int look(struct check *k)
 	for (unsigned looks = 0; looks < LOOKS_MAX; looks++) {
 		int err = 0;
 
-		if (census_knows_shards(k->census))
+		if (k->census->has_papers)
 			err = kv_fan_out(AT_ONCE, look_at_some, k);
 		if (err || is_complete(k))
 			return err;

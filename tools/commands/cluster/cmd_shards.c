@@ -51,7 +51,7 @@ static int list(struct steering *s)
 	const struct census *c = s->census;
 	json_t *shards;
 
-	if (!census_knows_shards(c))
+	if (!c->has_papers)
 		return cli_error(CLI_UNREACHABLE, "no node has sent the shard map: try again");
 	shards = json_array();
 	if (!s->options.json)

@@ -224,7 +224,7 @@ int bundle_fill(struct bundle *b)
 
 	cli_error(0, "asking %u node%s", count, count == 1 ? "" : "s");
 	add_status(b);
-	if (b->checkup.census && census_knows_shards(b->checkup.census))
+	if (b->checkup.census && b->checkup.census->has_papers)
 		add_shards(b, b->checkup.census);
 	add_json(b, "health.json", health_json(&b->checkup.health));
 	err = kv_fan_out(count, add_node, b);

@@ -33,7 +33,7 @@ int topic_number(struct slice argument, uint32_t *number); /* an empty one leave
 /* ---- the caller's side, from a fiber: topic_ask.c ---- */
 
 /* Asks all nodes of @l, which it borrows only until it first blocks. Returns as kv_ask_all(), and @out
- * always needs a release. ERR_UNSUPPORTED in an answer means an older paxfs. */
+ * always needs a release. */
 int topic_ask(struct kv_transport *t, const struct kv_layout *l, const char *request, uint64_t wait_ns,
 	      struct kv_answers *out);
 json_t *topic_parse(struct slice text);		   /* the caller's; NULL: no JSON, or too deep */

@@ -40,12 +40,9 @@ json_t *topic_missing(const struct kv_answers *a)
 {
 	json_t *list = json_array();
 
-	for (const struct kv_answer *x = a->of; x < a->of + a->count; x++) {
-		const char *why = x->err == ERR_UNSUPPORTED ? "it runs an older paxfs" : x->why;
-
+	for (const struct kv_answer *x = a->of; x < a->of + a->count; x++)
 		if (x->err)
 			json_array_append_new(list, json_pack("{s:i, s:s, s:s}", "node", (int)x->node,
-							      "address", x->address, "why", why));
-	}
+							      "address", x->address, "why", x->why));
 	return list;
 }

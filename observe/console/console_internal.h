@@ -25,8 +25,7 @@ void console__answer_view(struct http_call *call, struct console_view *v, uint64
 void console__view_release(struct console_view *v);
 
 /* ---- console_map.c: pure ---- */
-json_t *console__nodes(const struct census *c, const struct kv_answers *any,
-		       json_t *const hosts[NODES_MAX]);
+json_t *console__nodes(const struct census *c, json_t *const hosts[NODES_MAX]);
 json_t *console__groups(const struct census *c);
 json_t *console__shards(const struct census *c);
 json_t *console__balancer(const struct census *c, const struct kv_answers *decisions);

@@ -19,16 +19,7 @@ static json_t *text_json(const char *text)
 
 /* ---- nodes ---- */
 
-static bool is_older(const struct kv_answers *any, uint32_t id)
-{
-	for (uint32_t i = 0; i < any->count; i++)
-		if (any->of[i].node == id)
-			return any->of[i].err == ERR_UNSUPPORTED;
-	return false;
-}
-
-static json_t *node_json(const struct census *c, const struct kv_roster_node *n, bool older,
-			 json_t *host)
+static json_t *node_json(const struct census *c, const struct kv_roster_node *n, json_t *host)
 {
 	const struct kv_report *r = &c->nodes[n->id].report;
 	struct census_share s = census_share(c, n->id);
@@ -39,10 +30,10 @@ static json_t *node_json(const struct census *c, const struct kv_roster_node *n,
 		(void)census_tell_trouble(c, n->id, &note); /* to say why would take a plan a group */
 	else
 		census_tell_node(c, n, &note);
-	o = json_pack("{s:i, s:o, s:o, s:s, s:b, s:b, s:o, s:o, s:I, s:I, s:I, s:I, s:I, s:I}", "id",
+	o = json_pack("{s:i, s:o, s:o, s:s, s:b, s:o, s:o, s:I, s:I, s:I, s:I, s:I, s:I}", "id",
 		      (int)n->id, "address", text_json(n->address), "label", text_json(n->label),
-		      "state", census_state_name(n->state), "up", c->survey.of[n->id] != NULL, "older",
-		      older, "note", text_json(note.text), "version", text_json(c->nodes[n->id].version),
+		      "state", census_state_name(n->state), "up", c->survey.of[n->id] != NULL,
+		      "note", text_json(note.text), "version", text_json(c->nodes[n->id].version),
 		      "uptime_seconds", (json_int_t)(r->uptime_ns / NS_PER_S), "disk_total_bytes",
 		      (json_int_t)r->disk_total, "disk_free_bytes", (json_int_t)r->disk_free, "bytes",
 		      (json_int_t)s.bytes, "load", (json_int_t)s.load, "disk_used_bytes",
@@ -52,16 +43,14 @@ static json_t *node_json(const struct census *c, const struct kv_roster_node *n,
 	return o;
 }
 
-json_t *console__nodes(const struct census *c, const struct kv_answers *any,
-		       json_t *const hosts[NODES_MAX])
+json_t *console__nodes(const struct census *c, json_t *const hosts[NODES_MAX])
 {
 	const struct kv_roster *r = &c->roster;
 	json_t *list = json_array();
 
 	for (const struct kv_roster_node *n = r->nodes; n < r->nodes + r->node_count; n++)
 		if (n->state != KV_NODE_GONE)
-			json_array_append_new(list,
-					      node_json(c, n, is_older(any, n->id), hosts[n->id]));
+			json_array_append_new(list, node_json(c, n, hosts[n->id]));
 	return list;
 }
 

@@ -148,8 +148,7 @@ static void judge(struct round *r, struct console_view *out)
 	health_judge(&facts, &r->health);
 	json_object_set_new(out->common, "backup_known", json_boolean(r->health.backup_known));
 	json_object_set_new(out->common, "scrub", health_scrub_json(vitals));
-	json_object_set_new(out->common, "nodes",
-			    console__nodes(&r->census, &r->answers[DECISIONS], r->way->hosts));
+	json_object_set_new(out->common, "nodes", console__nodes(&r->census, r->way->hosts));
 	health_put_disks(json_object_get(out->common, "nodes"), vitals);
 	json_decref(vitals);
 }

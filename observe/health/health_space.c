@@ -1,4 +1,4 @@
-/* The trouble "full". A node's account of space decides it; a released program has none. */
+/* The trouble "full". A node's account of space decides it, if the census has one. */
 #include "observe/health/health_internal.h"
 #include "observe/health/status_size.h"
 

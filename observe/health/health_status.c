@@ -134,7 +134,7 @@ void health__judge_status(const struct health_facts *f, struct health *h)
 				     n->frozen ? REACH_IF_FROZEN : "");
 			continue;
 		}
-		if (n->vitals_err && n->vitals_err != ERR_UNSUPPORTED)
+		if (n->vitals_err)
 			health__find(h, HEALTH_WARNING, HEALTH_UNSEEN, n->id,
 				     "node %u answers, but sends no health data (%s), so problems "
 				     "may be hidden: ask again, and read its log if this stays",

@@ -125,7 +125,7 @@ static void judge_blocks_disk(const json_t *v, uint32_t node, struct health *h)
 	if (get(v, "blocks_unused"))
 		health__find(h, HEALTH_WARNING, HEALTH_BAD_DISK, node,
 			     "the --blocks disk of node %u gets no new data: it needs ext4 or XFS "
-			     "without reflink copies of its files, and a store of level 4 or later",
+			     "without reflink copies of its files",
 			     node);
 }
 

@@ -11,7 +11,7 @@ struct reach_node {
 	char why[64];		      /* with @err, in the system's words: "connection refused" */
 	bool frozen;		      /* with @err: its port is open */
 	struct kv_node_status status; /* released with the rest */
-	int vitals_err;		      /* for health: why it gave none. ERR_UNSUPPORTED: it is older */
+	int vitals_err;		      /* for health: why it gave none */
 };
 
 struct reach {

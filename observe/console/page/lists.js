@@ -150,10 +150,9 @@ export function balancer(view) {
 
 // What this page cannot show.
 export function gaps({names, nodes = []}) {
-	const line = (test, why) => nodes.some(test) && h('p', {}, `Charts and lists lack ${why}: `,
-		nodes.filter(test).map(node => node.id).join(', '), '.');
+	const down = nodes.filter(node => !node.up).map(node => node.id);
 	return h('footer.soft', {id: 'gaps'},
-		line(node => !node.up, 'nodes that do not answer'),
-		line(node => node.older, 'nodes that run an older paxfs'),
+		down.length > 0 && h('p', {}, 'Charts and lists lack nodes that do not answer: ',
+			down.join(', '), '.'),
 		!names && h('p', {}, 'Names are hidden. Root and the owner see them at localhost.'));
 }

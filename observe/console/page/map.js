@@ -76,7 +76,7 @@ function copyChips(copies, isSmall, ui) {
 		shown.length < copies.length && h('span.soft', {}, '…'));
 }
 
-// A released program does not say what it can still take.
+// A node without an account of its space does not say what it can still take.
 function diskText(node) {
 	const left = node.disk_writable_bytes === undefined ? `${size(node.disk_free_bytes)} free`
 		: `${size(node.disk_writable_bytes)} writable`;

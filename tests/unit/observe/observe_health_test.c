@@ -234,7 +234,6 @@ static void nodes_that_withhold_facts(void)
 	json_t *all = json_array();
 
 	nodes[0].vitals_err = health_take_vitals(all, 0, slice_str("{}"));
-	nodes[1].vitals_err = health_take_vitals(all, ERR_UNSUPPORTED, slice_str(""));
 	expect_ok("");
 	nodes[1].vitals_err = health_take_vitals(all, ERR_TIMEOUT, slice_str(""));
 	expect("", HEALTH_WARNING, "node 2 answers, but sends no health data (timed out)");

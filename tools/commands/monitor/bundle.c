@@ -161,10 +161,6 @@ static int add_node(void *ctx, uint32_t index)
 
 		if (err == ERR_INTERRUPTED)
 			return err;
-		if (err == ERR_UNSUPPORTED && p == parts) {
-			note_missing(&s, "all but its status", "it runs an older paxfs");
-			return 0;
-		}
 		if (err)
 			note_missing(&s, err == ERR_TIMEOUT ? "the rest" : p->file, err_text(err));
 		if (err == ERR_TIMEOUT)

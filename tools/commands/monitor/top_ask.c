@@ -31,7 +31,7 @@ int top_ask(const struct reach_way *w, const struct kv_layout *l, const char *to
 	for (uint32_t i = 0; !err && why && i < out->other.count; i++) {
 		int result = out->other.of[i].err;
 
-		if (!result || result == ERR_ACCESS || result == ERR_UNSUPPORTED)
+		if (!result || result == ERR_ACCESS)
 			why = result;
 	}
 	return err ? err : why;
@@ -39,8 +39,6 @@ int top_ask(const struct reach_way *w, const struct kv_layout *l, const char *to
 
 int top_ask_failed(struct cli_session *s, int err)
 {
-	if (err == ERR_UNSUPPORTED)
-		return cli_error(CLI_FAILED, "the nodes run an older paxfs, which lacks this command");
 	return cli_reach_error(s, err, &(struct msg){"no node answers"});
 }
 

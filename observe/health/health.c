@@ -38,7 +38,6 @@ static const struct {
 	[HEALTH_PLACEMENT] = {"placement", "docs/recover/troubleshooting.md#placement"},
 	[HEALTH_LARGE_PLACE] = {"large-place", "docs/recover/troubleshooting.md#large-hash-slot"},
 	[HEALTH_SCRUB] = {"scrub", "docs/recover/damaged-data.md#scrubbing"},
-	[HEALTH_OLD_MOUNT] = {"old-mount", "docs/reference/release-notes.md#older-mounts-in-volumes"},
 	[HEALTH_QUOTA] = {"quota", "docs/use/volumes.md#when-a-volume-is-full"},
 	[HEALTH_NOTIFY_LIMIT] = {"notify-limit", "docs/use/watchers.md#large-trees"},
 };

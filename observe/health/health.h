@@ -45,7 +45,6 @@ enum health_trouble { /* causes stand before their effects */
 	HEALTH_PLACEMENT,
 	HEALTH_LARGE_PLACE,
 	HEALTH_SCRUB,
-	HEALTH_OLD_MOUNT,
 	HEALTH_QUOTA,
 	HEALTH_NOTIFY_LIMIT,
 };

@@ -458,19 +458,12 @@ json_t *health_snapshots_json(const json_t *vitals)
 static void judge_volumes(const json_t *all, struct health *h)
 {
 	const json_t *near = json_object_get(highest(all, "volumes"), "volumes_near");
-	const json_t *old = json_object_get(highest(all, "volumes"), "old_mounts");
 
 	for (size_t i = 0; i < json_array_size(near); i++)
 		health__find(h, HEALTH_WARNING, HEALTH_QUOTA, 0,
 			     "volume %lld has used %lld %% of its quota: see `paxfs volume ls`",
 			     get(json_array_get(near, i), "id"),
 			     get(json_array_get(near, i), "percent"));
-	for (size_t i = 0; i < json_array_size(old); i++)
-		health__find(
-			h, HEALTH_WARNING, HEALTH_OLD_MOUNT, 0,
-			"the mount of session %lld runs an older paxfs, so its new files count for "
-			"no quota: find it with `paxfs clients`, and upgrade it",
-			json_integer_value(json_array_get(old, i)));
 }
 
 static void judge_clones(const json_t *all, struct health *h)

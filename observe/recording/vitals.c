@@ -110,9 +110,8 @@ json_t *vitals_volume_json(const struct kv_volume *x)
 /* Only those near a quota, and without names: the role user may see them. */
 static void put_volumes(struct vitals *v, json_t *o)
 {
-	struct kv_old_mounts old;
-	const struct kv_volumes *all = kv_node_volumes(v->node, &old);
-	json_t *near, *mounts;
+	const struct kv_volumes *all = kv_node_volumes(v->node, NULL);
+	json_t *near;
 	uint32_t count = 0;
 
 	if (!all)
@@ -123,12 +122,8 @@ static void put_volumes(struct vitals *v, json_t *o)
 		if (kv_volume_percent(x) >= KV_VOLUME_NEAR)
 			json_array_append_new(near, vitals_volume_json(x));
 	}
-	mounts = json_array();
-	for (uint32_t i = 0; i < old.count; i++)
-		json_array_append_new(mounts, json_integer((json_int_t)old.sessions[i]));
 	vitals_put(o, "volumes", count);
 	json_object_set_new(o, "volumes_near", near);
-	json_object_set_new(o, "old_mounts", mounts);
 }
 
 static uint64_t count_files(uint64_t limit)

@@ -128,7 +128,7 @@ static json_t *bytes_json(const struct timeline *h, uint32_t way, uint64_t steps
 	while (steps-- > 0) {
 		const struct timeline_step *s = find_step(h, h->newest - steps);
 
-		if (s && !s->lacks_bytes)
+		if (s)
 			json_array_append_new(list, json_integer((json_int_t)s->bytes[way]));
 		else
 			json_array_append_new(list, json_null());
@@ -166,7 +166,6 @@ static struct timeline_point point_at(const json_t *series, size_t index)
 
 static void take_bytes(struct timeline_step *s, const json_t *bytes, size_t index)
 {
-	s->lacks_bytes = !bytes;
 	for (uint32_t way = 0; way < TIMELINE_WAYS; way++)
 		s->bytes[way] = (uint64_t)json_integer_value(
 			json_array_get(json_object_get(bytes, way_names[way]), index));
@@ -214,7 +213,6 @@ static void add_step(struct timeline_step *sum, const struct timeline_step *s)
 		add_point(&sum->points[i], &s->points[i]);
 	for (uint32_t way = 0; way < TIMELINE_WAYS; way++)
 		sum->bytes[way] += s->bytes[way];
-	sum->lacks_bytes |= s->lacks_bytes;
 }
 
 void timeline_add(struct timeline *sum, const struct timeline *h)

@@ -21,7 +21,6 @@ struct timeline_step {
 	uint64_t number; /* counts the steps of the monotonic clock; 0: unused */
 	struct timeline_point points[TIMELINE_SERIES];
 	uint64_t bytes[TIMELINE_WAYS];
-	bool lacks_bytes; /* an older node has a part in this step */
 };
 
 struct timeline { /* the owner sets the names, and zeroes the rest */

@@ -148,26 +148,8 @@ static void bytes_travel_and_add_up(void)
 	CHECK_STR_EQ(column(&sum, 9, "written"), "[0,null,14]");
 }
 
-static void a_sum_with_an_older_node_has_no_bytes(void)
-{
-	static struct timeline older = {.names = names};
-	json_t *answer;
-
-	step(1, 1);
-	answer = timeline_json(&recorder.history, 1, now);
-	CHECK_OK(json_object_del(answer, "bytes"));
-	CHECK_TRUE(timeline_take(&older, answer, now));
-	json_decref(answer);
-	read_bytes = 5;
-	step(1, 1);
-	timeline_add(&recorder.history, &older);
-	CHECK_STR_EQ(column(&recorder.history, 9, "count"), "[2,1]");
-	CHECK_STR_EQ(column(&recorder.history, 9, "read"), "[null,5]");
-}
-
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, NULL, bytes_travel_and_add_up),
-	CHECK_TEST_WITH(setup, NULL, a_sum_with_an_older_node_has_no_bytes),
 	CHECK_TEST_WITH(setup, NULL, an_idle_step_is_zero_and_a_missed_one_a_gap),
 	CHECK_TEST_WITH(setup, NULL, the_percentile_follows_the_slowest_hundredth),
 	CHECK_TEST_WITH(setup, NULL, it_keeps_one_hour),

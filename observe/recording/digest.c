@@ -85,7 +85,7 @@ static void enc_fenced(struct buf *out, const struct digest *g)
 
 static void dec_fenced(struct dec *d, struct digest *g)
 {
-	g->fenced_count = dec_rest(d).len ? dec_count(d, DIGEST_FENCED_MAX) : 0;
+	g->fenced_count = dec_count(d, DIGEST_FENCED_MAX);
 	for (struct digest_fenced *f = g->fenced; f < g->fenced + g->fenced_count; f++) {
 		f->inode = dec_u64_max(d, INT64_MAX);
 		f->start = dec_u64_max(d, INT64_MAX);
@@ -107,11 +107,6 @@ static void enc_mode(struct buf *out, const struct digest *g)
 
 static void dec_mode(struct dec *d, struct digest *g)
 {
-	g->cache[0] = '\0';
-	g->read_only = false;
-	g->notify_full = 0;
-	if (dec_rest(d).len == 0)
-		return;
 	dec_word(d, g->cache, sizeof(g->cache));
 	g->read_only = dec_bool(d);
 	g->notify_full = dec_rest(d).len ? dec_u64_max(d, INT64_MAX) : 0;
@@ -127,8 +122,6 @@ bool digest_has_txns(const struct digest *g)
 
 void digest_encode(struct buf *out, const struct digest *g)
 {
-	bool has_mode = g->cache[0] != '\0', has_fenced = has_mode || g->fenced_count > 0;
-	bool has_txns = digest_has_txns(g) || g->lost > 0 || has_fenced;
 	size_t records_end = RECORDS_END - g->fenced_count * FENCED_SIZE_MAX;
 
 	enc_str(out, g->name);
@@ -160,29 +153,24 @@ void digest_encode(struct buf *out, const struct digest *g)
 		enc_record(out, &g->records[i]);
 	}
 	enc_bool(out, false);
-	if (g->mapped_count > 0 || has_txns)
-		enc_u64(out, g->mapped_count);
+	enc_u64(out, g->mapped_count);
 	for (uint32_t i = 0; i < g->mapped_count; i++) {
 		enc_u64(out, g->mapped[i].inode);
 		enc_u64(out, g->mapped[i].age_ns);
 	}
-	for (uint32_t i = 0; i < DIGEST_TXNS && has_txns; i++)
+	for (uint32_t i = 0; i < DIGEST_TXNS; i++)
 		enc_u64(out, g->txns[i]);
-	if (g->lost > 0 || has_fenced)
-		enc_u64(out, g->lost);
+	enc_u64(out, g->lost);
 	if (g->lost > 0)
 		enc_u64(out, g->lost_age_ns);
-	if (has_fenced)
-		enc_fenced(out, g);
-	if (has_mode)
-		enc_mode(out, g);
+	enc_fenced(out, g);
+	enc_mode(out, g);
 }
 
 /* Later versions may append fields. */
 int digest_decode(struct slice in, struct digest *out)
 {
 	struct dec d;
-	bool has_txns;
 
 	dec_init(&d, in);
 	dec_text(&d, out->name, sizeof(out->name));
@@ -214,15 +202,14 @@ int digest_decode(struct slice in, struct digest *out)
 			return ERR_PROTO;
 		dec_record(&d, out->now_ns, &out->records[out->record_count]);
 	}
-	out->mapped_count = dec_rest(&d).len ? dec_count(&d, DIGEST_MAPPED_MAX) : 0;
+	out->mapped_count = dec_count(&d, DIGEST_MAPPED_MAX);
 	for (uint32_t i = 0; i < out->mapped_count; i++) {
 		out->mapped[i].inode = dec_u64_max(&d, INT64_MAX);
 		out->mapped[i].age_ns = dec_u64_max(&d, INT64_MAX);
 	}
-	has_txns = dec_rest(&d).len > 0;
 	for (uint32_t i = 0; i < DIGEST_TXNS; i++)
-		out->txns[i] = has_txns ? dec_u64_max(&d, INT64_MAX) : 0;
-	out->lost = dec_rest(&d).len ? dec_u64_max(&d, INT64_MAX) : 0;
+		out->txns[i] = dec_u64_max(&d, INT64_MAX);
+	out->lost = dec_u64_max(&d, INT64_MAX);
 	out->lost_age_ns = out->lost ? dec_u64_max(&d, INT64_MAX) : 0;
 	dec_fenced(&d, out);
 	dec_mode(&d, out);

@@ -74,7 +74,7 @@ struct digest {
 		bool flock;
 		char process[16], path[TRACE_PATH_SIZE];
 	} fenced[DIGEST_FENCED_MAX];
-	char cache[16]; /* the value of its option; empty: an older mount, which reports no mode */
+	char cache[16]; /* the value of its option */
 	bool read_only;
 	uint64_t notify_full; /* the inode of a tree beyond the limit of -o notify; or 0 */
 };

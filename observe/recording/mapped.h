@@ -1,5 +1,5 @@
 /* Files that mounts write through shared mappings. A node's vitals list them under "mapped", as
- * [{"inode", "instance", "session"}]; older nodes and mounts report none. Pure. */
+ * [{"inode", "instance", "session"}]. Pure. */
 #ifndef PAXFS_OBSERVE_RECORDING_MAPPED_H
 #define PAXFS_OBSERVE_RECORDING_MAPPED_H
 

@@ -235,10 +235,8 @@ json_t *slow_mount_json(const struct digest *g, uint64_t age_ns, bool tables)
 		json_object_set_new(o, "transactions", txns_json(g));
 	if (tables && g->fenced_count > 0)
 		json_object_set_new(o, "fenced", fenced_json(g));
-	if (g->cache[0]) {
-		json_object_set_new(o, "cache", json_string(g->cache));
-		json_object_set_new(o, "read_only", json_boolean(g->read_only));
-	}
+	json_object_set_new(o, "cache", json_string(g->cache));
+	json_object_set_new(o, "read_only", json_boolean(g->read_only));
 	json_object_set_new(o, "version", json_string(g->version));
 	json_object_set_new(o, "age_seconds", json_real(metric_seconds(age_ns)));
 	json_object_set_new(o, "ended", json_boolean(g->ended));

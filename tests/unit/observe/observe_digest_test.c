@@ -170,54 +170,24 @@ static void a_console_gets_short_answers(void)
 	buf_release(&b);
 }
 
-static void an_older_mount_lists_no_mapped_files(void)
+static void the_mode_and_the_transactions_arrive(void)
 {
 	struct buf b = BUF_INIT;
 
-	digest_encode(&b, &digest);
-	digest.mapped_count = 1;
-	CHECK_INT_EQ(b.data[b.len - 1], 0xc2); /* as theirs, it ends with the records: false */
-	CHECK_OK(digest_decode(buf_slice(&b), &digest));
-	CHECK_INT_EQ(digest.mapped_count, 0);
-	buf_release(&b);
-}
-
-static void transactions_follow_the_released_fields(void)
-{
-	struct buf old = BUF_INIT, now = BUF_INIT;
-
-	digest_encode(&old, &digest);
-	digest.txns[DIGEST_TXN_STAGED_BYTES] = 7;
-	digest_encode(&now, &digest);
-	CHECK_TRUE(now.len > old.len && memcmp(now.data, old.data, old.len) == 0);
-	CHECK_OK(digest_decode(buf_slice(&old), &digest));
-	CHECK_FALSE(digest_has_txns(&digest));
-	CHECK_OK(digest_decode(buf_slice(&now), &digest));
-	CHECK_U64_EQ(digest.txns[DIGEST_TXN_STAGED_BYTES], 7);
-	CHECK_ERR(digest_decode(slice_of(now.data, now.len - 1), &digest), ERR_PROTO);
-	buf_release(&old);
-	buf_release(&now);
-}
-
-static void the_mode_follows_the_released_fields(void)
-{
-	struct buf old = BUF_INIT, now = BUF_INIT;
-
-	digest_encode(&old, &digest);
 	memcpy(digest.cache, "fsync", sizeof("fsync"));
 	digest.read_only = true;
-	digest_encode(&now, &digest);
-	CHECK_TRUE(now.len > old.len && memcmp(now.data, old.data, old.len) == 0);
-	CHECK_OK(digest_decode(buf_slice(&old), &digest));
-	CHECK_STR_EQ(digest.cache, "");
-	CHECK_OK(digest_decode(buf_slice(&now), &digest));
+	digest.txns[DIGEST_TXN_STAGED_BYTES] = 7;
+	digest_encode(&b, &digest);
+	CHECK_ERR(digest_decode(slice_of(b.data, b.len - 1), &digest), ERR_PROTO);
+	digest = (struct digest){0};
+	CHECK_OK(digest_decode(buf_slice(&b), &digest));
+	CHECK_U64_EQ(digest.txns[DIGEST_TXN_STAGED_BYTES], 7);
 	CHECK_STR_EQ(digest.cache, "fsync");
 	CHECK_OK(tell(0, 1, 1));
 	expect("mounts brief", 1, "read_only", true);
 	digest.cache[0] = '/';
 	CHECK_ERR(tell(0, 1, 1), ERR_PROTO);
-	buf_release(&old);
-	buf_release(&now);
+	buf_release(&b);
 }
 
 static void two_nodes_take_200_mounts_of_one_pass(void)
@@ -326,11 +296,9 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, one_pass_leaves_room_for_others),
 	CHECK_TEST_WITH(setup, teardown, a_recent_loss_outranks_other_reports),
 	CHECK_TEST_WITH(setup, teardown, a_console_gets_short_answers),
-	CHECK_TEST_WITH(setup, teardown, transactions_follow_the_released_fields),
-	CHECK_TEST_WITH(setup, teardown, the_mode_follows_the_released_fields),
+	CHECK_TEST_WITH(setup, teardown, the_mode_and_the_transactions_arrive),
 	CHECK_TEST_WITH(setup, teardown, two_nodes_take_200_mounts_of_one_pass),
 	CHECK_TEST_WITH(setup, teardown, the_largest_digest_fits),
-	CHECK_TEST_WITH(setup, teardown, an_older_mount_lists_no_mapped_files),
 	CHECK_TEST(deep_answers_are_refused),
 	CHECK_TEST(a_busy_directory_stands_out_among_thousands),
 	CHECK_TEST(a_path_ends_where_memory_or_room_does),

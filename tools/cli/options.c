@@ -77,31 +77,6 @@ static void add(struct parser *p, const struct cli_option *o, uint64_t bit)
 	p->end++;
 }
 
-/* Abbreviations that a release took, and that a later option would make ambiguous. */
-static void add_abbreviations(struct parser *p, const char *command)
-{
-	static const struct {
-		const char *commands, *typed, *name;
-	} kept[] = {
-		{"setup join", "l", "--listen"}, {"access", "ex", "--expect"},
-		{"access", "exp", "--expect"},	 {"access", "r", "--read-only"},
-		{"access", "re", "--read-only"}, {"mount", "o", "--options"},
-		{"mount", "f", "--foreground"},	 {"mount", "fo", "--foreground"},
-		{"mount", "for", "--foreground"},
-	};
-
-	for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++) {
-		for (const struct row *r = p->rows; r < p->end; r++) {
-			if (!allows(kept[i].commands, command) ||
-			    strcmp(r->name, kept[i].name) != 0)
-				continue;
-			CHECK(p->long_count < ROWS_MAX);
-			p->longs[p->long_count++] =
-				(struct option){kept[i].typed, r->has_value, NULL, r->code};
-		}
-	}
-}
-
 /* ---- help and completion ---- */
 
 static void describe(const struct row *r, int column)
@@ -274,7 +249,6 @@ bool cli_parse(struct cli_line *l, int argc, char **argv)
 	for (size_t i = 0; l->client && i < sizeof(common) / sizeof(common[0]); i++)
 		add(&p, &common[i], 0);
 	add(&p, &help, 0);
-	add_abbreviations(&p, l->command);
 	return scan(l, &p, argc, argv);
 }
 

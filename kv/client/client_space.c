@@ -15,8 +15,8 @@
 struct disk {
 	bool known;
 	uint64_t total;
-	struct kv_account account; /* of a released program, only `disk` and `writable` are set */
-	uint32_t places;	   /* that its node stores */
+	struct kv_account account;
+	uint32_t places; /* that its node stores */
 	bool asked;
 };
 
@@ -29,9 +29,9 @@ struct space_call {
 	uint32_t teller;	 /* and the index of its node */
 };
 
-static int ask(struct space_call *s, uint32_t i, uint8_t type, const char *word, struct kv_answer *a)
+static int ask(struct space_call *s, uint32_t i, struct kv_answer *a)
 {
-	const struct kv_question q = {s->transport, type, .body = slice_str(word)};
+	const struct kv_question q = {s->transport, KV_REPORT, .body = slice_str(KV_REPORT_SPACE)};
 	int err = kv_ask(&q, s->layout.nodes[i].address, env_mono_ns(s->env) + SPACE_NS, a);
 
 	if (!err && a->e.map_version > s->version_told) {
@@ -41,31 +41,18 @@ static int ask(struct space_call *s, uint32_t i, uint8_t type, const char *word,
 	return err;
 }
 
-static bool take_account(struct slice reply, struct disk *out)
+static void take_account(struct slice reply, struct disk *out)
 {
 	struct disk disk = {.known = true};
 	struct dec d;
 
 	dec_init(&d, reply);
 	if (dec_u64(&d) != 0)
-		return false;
+		return;
 	disk.total = dec_u64_max(&d, KV_ACCOUNT_BYTES_MAX);
 	kv_account_decode(&d, &disk.account);
 	if (!d.err)
 		*out = disk;
-	return !d.err;
-}
-
-static void take_status(struct slice reply, struct disk *out)
-{
-	struct kv_node_status s;
-
-	if (kv_node_status_decode(reply, &s) != 0)
-		return;
-	*out = (struct disk){.known = true,
-			     .total = s.disk_total,
-			     .account = {.disk = s.disk_id, .writable = s.disk_free}};
-	kv_node_status_release(&s);
 }
 
 static int ask_node(void *ctx, uint32_t i)
@@ -76,12 +63,9 @@ static int ask_node(void *ctx, uint32_t i)
 
 	if (s->disks[i].asked)
 		return 0;
-	err = ask(s, i, KV_REPORT, KV_REPORT_SPACE, &a);
-	if (err == ERR_UNSUPPORTED || (!err && !take_account(a.e.body, &s->disks[i]))) {
-		err = ask(s, i, KV_STATUS, KV_STATUS_SPACE, &a);
-		if (!err)
-			take_status(a.e.body, &s->disks[i]);
-	}
+	err = ask(s, i, &a);
+	if (!err)
+		take_account(a.e.body, &s->disks[i]);
 	s->disks[i].asked = true;
 	kv_answer_release(&a);
 	return err == ERR_INTERRUPTED ? err : 0; /* a node that is down bounds nothing */
@@ -148,7 +132,7 @@ static int add_up(struct space_call *s, struct kv_space *out)
 			continue;
 		sum.disks += count_sharers(s, d, i) == 0;
 		sharers = u64_max(count_sharers(s, d, l->node_count), u64_max(d->account.sharers, 1));
-		/* A node does not know the released programs on its disk. */
+		/* A node may not know all others on its disk. */
 		free = kv_account_free(&d->account) / sharers * u64_max(d->account.sharers, 1);
 		largest = u64_max(largest, d->total / sharers);
 		if (d->places == 0)

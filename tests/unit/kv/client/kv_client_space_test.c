@@ -14,7 +14,7 @@
 static struct kcf k;
 static struct {
 	uint64_t total;
-	struct kv_account account; /* unknown: a released program, with `writable` bytes free */
+	struct kv_account account;
 	bool is_down;
 	unsigned questions;
 } nodes[NODES + 1];
@@ -28,23 +28,14 @@ static int call(struct kv_transport *t, const char *address, uint8_t type, const
 	uint32_t id = (uint32_t)strtoul(strchr(address, ':') + 1, NULL, 10) - 100;
 	struct buf body = BUF_INIT;
 
-	if (type != KV_REPORT && type != KV_STATUS)
+	if (type != KV_REPORT)
 		return cluster_call(t, address, type, parts, n, deadline_ns, reply);
 	nodes[id].questions++;
 	if (nodes[id].is_down)
 		return ERR_UNREACHABLE;
-	if (type == KV_STATUS) {
-		kv_node_status_encode(&body,
-				      &(struct kv_node_status){.disk_id = nodes[id].account.disk,
-							       .disk_total = nodes[id].total,
-							       .disk_free = nodes[id].account.writable});
-	} else if (nodes[id].account.known) {
-		enc_u64(&body, 0);
-		enc_u64(&body, nodes[id].total);
-		kv_account_encode(&body, &nodes[id].account);
-	} else {
-		kv_report_encode(&body, &(struct kv_report){.level = KV_LEVEL});
-	}
+	enc_u64(&body, 0);
+	enc_u64(&body, nodes[id].total);
+	kv_account_encode(&body, &nodes[id].account);
 	buf_reset(reply);
 	kv_envelope_encode(reply, 0, 0, k.layout.version, buf_slice(&body));
 	buf_release(&body);
@@ -110,19 +101,20 @@ static void members_that_are_down_bound_it_only_as_a_majority(void)
 	kcf_run(&k, down_story);
 }
 
-static void released_story(struct kcf *f)
+static void sharing_story(struct kcf *f)
 {
 	kcf_client(f, false);
 	for (uint32_t id = 1; id <= 3; id++) {
 		nodes[id].total = 3000 * MIB;
-		nodes[id].account = (struct kv_account){.disk = 7, .writable = 900 * MIB};
+		nodes[id].account = (struct kv_account){
+			.known = true, .disk = 7, .sharers = 1, .writable = 900 * MIB};
 	}
 	check_space(1000, 300);
 }
 
-static void released_nodes_on_one_disk_share_it(void)
+static void nodes_on_one_disk_share_it(void)
 {
-	kcf_run(&k, released_story);
+	kcf_run(&k, sharing_story);
 }
 
 /* Two groups with members of their own: each node stores half of the places. */
@@ -228,7 +220,7 @@ static void a_node_at_the_address_of_a_dead_one_counts_once(void)
 static const struct check_test tests[] = {
 	T(the_smallest_member_bounds_the_store),
 	T(members_that_are_down_bound_it_only_as_a_majority),
-	T(released_nodes_on_one_disk_share_it),
+	T(nodes_on_one_disk_share_it),
 	T(a_node_counts_by_its_share_of_the_places),
 	T(an_idle_client_counts_by_the_newest_layout),
 	T(only_the_first_refused_write_waits_for_deletes),

@@ -25,8 +25,6 @@ int kv__pin_call(struct kv_client *c, uint32_t group, struct tsm_pin_command com
 	buf_must(&request);
 	err = kv__call_group(c, group, KV_EXEC, buf_slice(&request), deadline_ns, &unknown, &reply,
 			     &body);
-	if (err == ERR_PROTO) /* a node that does not know the command */
-		err = ERR_LEVEL;
 	if (!err)
 		err = tsm_reply_head(body, &status, &told, &failed);
 	if (!err && !status && stamp)

@@ -95,7 +95,7 @@ int kv_client_claims(struct kv_client *c, uint32_t group, kv_claim_fn *fn, void 
 	do
 		err = read_claims(c, group, 0, &digest, fn, ctx);
 	while (err == ERR_WRONG_SHARD && (err = kv__pause(c, &backoff, deadline)) == 0);
-	return err == ERR_PROTO ? 0 : err; /* a node below level 4 has none */
+	return err;
 }
 
 static void note_any_wanted(void *any, const struct txn_claim *k, bool wanted)
@@ -209,8 +209,6 @@ static int send_command(struct kv_client *c, uint32_t group, struct buf *command
 	if (buf_ok(command))
 		err = kv__call_group(c, group, KV_EXEC, buf_slice(command), deadline_ns, unknown,
 				     &reply, &body);
-	if (err == ERR_PROTO) /* a node that does not know the command */
-		err = ERR_LEVEL;
 	if (!err) {
 		err = tsm_reply_head(body, &status, stamp, &failed);
 		*unknown = err != 0;

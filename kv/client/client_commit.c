@@ -79,12 +79,10 @@ static int send_call(struct kv_client *c, struct call *q)
 static int send_begin(struct commit *k)
 {
 	struct call q = {.group = TSM_LARGE_GROUP};
-	int err;
 
 	k->beat_ns = env_mono_ns(k->c->cfg.env) + BEAT_NS;
 	tsm_command_begin(&q.command, &k->id, k->cut.counts, GROUPS_MAX);
-	err = send_call(k->c, &q);
-	return err == ERR_PROTO && !q.answered ? ERR_LEVEL : err; /* from a released node */
+	return send_call(k->c, &q);
 }
 
 /* COMMIT, or CANCEL for @why. The answer to an old heartbeat may come in place of the decision. */

@@ -269,7 +269,7 @@ static int add_group(void *ctx, uint32_t group)
 	if (!err)
 		err = s->asks_freeing ? take_freeing(s, body) : tsm_usage_add(body, &s->sum);
 	buf_release(&reply);
-	return err == ERR_PROTO ? ERR_LEVEL : err == ERR_NOT_LEADER ? ERR_WRONG_SHARD : err;
+	return err == ERR_NOT_LEADER ? ERR_WRONG_SHARD : err;
 }
 
 int kv_volumes_sum_once(struct kv_client *c, uint64_t deadline_ns, struct kv_volumes *v)
@@ -307,16 +307,15 @@ int kv_volumes_sum(struct kv_client *c, struct kv_volumes *v)
 uint64_t kv_volume_freeing_ns(struct kv_client *c, uint32_t id)
 {
 	struct summing *s = mem_must_alloc(sizeof(*s));
-	uint64_t ns = 0;
+	uint64_t ns;
 
 	s->c = c;
 	s->deadline_ns = env_mono_ns(c->cfg.env) + KV_VOLUMES_NS;
 	s->asks_freeing = true;
 	tsm_read_freeing(&s->request, id);
 	buf_must(&s->request);
-	if (kv_fan_out(c->layout.group_count, add_group, s) != 0) /* version 0.4.0 cannot tell */
-		ns = c->freed_ns - u64_min(c->freed_ns, env_mono_ns(c->cfg.env));
-	ns = u64_max(ns, s->freeing_ns);
+	(void)kv_fan_out(c->layout.group_count, add_group, s); /* a silent group adds no wait */
+	ns = s->freeing_ns;
 	buf_release(&s->request);
 	mem_free(s);
 	return ns;
@@ -337,10 +336,8 @@ int kv_volume_ask(struct kv_client *c, uint32_t id, uint64_t wait_ns, struct kv_
 	if (!err) {
 		dec_init(&d, body);
 		kv_volume_decode(&d, out);
-		if (dec_rest(&d).len > 0) { /* not from 0.4.0 */
-			out->deleted.bytes = dec_u64(&d);
-			out->deleted.inodes = dec_u64(&d);
-		}
+		out->deleted.bytes = dec_u64(&d);
+		out->deleted.inodes = dec_u64(&d);
 		err = d.err;
 	}
 	buf_release(&reply);

@@ -75,7 +75,6 @@ struct kv_client {
 	struct env_timer ahead_timer;
 	uint64_t refused_ns; /* since when nodes refuse this client, and no call has worked; or 0 */
 	uint64_t full_until_ns; /* till then ERR_NOSPACE is final at once */
-	uint64_t freed_ns;	/* by then, the sums of volumes show its last delete */
 
 	uint64_t subscribed_ns; /* when an answer last told of subscribers; or 0 */
 

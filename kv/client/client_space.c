@@ -8,7 +8,6 @@
 #include "kv/client/client_internal.h"
 
 #define DELETE_NS (2 * NS_PER_S) /* then the accounts show a file that was deleted before */
-#define FREED_NS  (3 * NS_PER_S) /* and then the sums of volumes do */
 #define PAUSE_NS  (100 * NS_PER_MS)
 #define FULL_NS	  (1 * NS_PER_S) /* after a refusal, the next one is final at once */
 
@@ -225,5 +224,4 @@ int kv__space_pause(struct kv_client *c, uint64_t *since_ns, uint64_t deadline_n
 void kv__space_note_delete(struct kv_client *c)
 {
 	c->full_until_ns = 0;
-	c->freed_ns = env_mono_ns(c->cfg.env) + FREED_NS;
 }

@@ -119,9 +119,7 @@ static int next_page(struct kv_pager *p, struct tsm_query q)
 		err = tsm_query_decode(body, &page);
 		if (!err)
 			return take_page(p, &page);
-		if (err == ERR_PROTO)
-			err = ERR_UNSUPPORTED;
-		else if (err == ERR_WRONG_SHARD)
+		if (err == ERR_WRONG_SHARD)
 			err = kv__map_was_stale(c, version, &backoff_ns, deadline_ns);
 		else if (kv__worth_another_try(err) || err == ERR_NOT_LEADER)
 			err = kv__pause(c, &backoff_ns, deadline_ns);

@@ -48,7 +48,7 @@ static void bad_pages(struct kcf *f)
 		CHECK_ERR(next_page(&p, 0, pages[i][0], pages[i][1]), ERR_PROTO);
 		CHECK_INT_EQ(p.count, 0);
 	}
-	CHECK_ERR(next_page(&p, ERR_PROTO, "", "f"), ERR_UNSUPPORTED);
+	CHECK_ERR(next_page(&p, ERR_PROTO, "", "f"), ERR_PROTO);
 	CHECK_ERR(next_page(&p, ERR_BUSY, "", "f"), ERR_TIMEOUT);
 	CHECK_OK(next_page(&p, 0, "be", "f"));
 	CHECK_TRUE(p.count == 2 && p.done);

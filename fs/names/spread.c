@@ -108,7 +108,7 @@ static void weigh_task(struct fs *fs, struct fs_task *t)
 	struct fs_spread *s = fs->spread;
 	struct place_load *l = load_of(s, (uint16_t)t->arg);
 	uint64_t added = l->added;
-	uint64_t bytes = l->bytes + added; /* stays if the node is too old to weigh */
+	uint64_t bytes = 0;
 	int err;
 
 	t->sleeping = true; /* closing does not wait for it */
@@ -116,7 +116,7 @@ static void weigh_task(struct fs *fs, struct fs_task *t)
 	t->sleeping = false;
 	CHECK(s->is_weighing);
 	CHECK(l->added >= added);
-	if (!err || err == ERR_UNSUPPORTED) {
+	if (!err) {
 		l->bytes = bytes;
 		l->added -= added;
 		l->weighed_ns = env_mono_ns(fs->b.env) | 1;

@@ -47,7 +47,7 @@ int kv_client_weigh(struct kv_client *c, uint16_t place, uint64_t *bytes)
 	err = ask_leader(c, group, slice_of(request, sizeof(request)),
 			 env_mono_ns(c->cfg.env) + WEIGH_NS, &reply, &body);
 	if (!err && (body.len != KV_WEIGHT_REPLY_SIZE || body.p[0] != KV_WEIGHT_TAG))
-		err = ERR_UNSUPPORTED;
+		err = ERR_PROTO;
 	if (!err)
 		*bytes = be64_get(body.p + 1);
 	buf_release(&reply);

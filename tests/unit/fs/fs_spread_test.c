@@ -321,17 +321,6 @@ SPREAD_CASE(a_writer_weighs_again_and_outlasts_a_failure)
 	CHECK_U64_EQ(world.weighings, 3);
 }
 
-SPREAD_CASE(beside_old_nodes_the_mount_counts_alone)
-{
-	world.weigh_err = ERR_UNSUPPORTED;
-	pretend_small_files(m, SPREAD_HEAVY_BYTES / 2);
-	CHECK_FALSE(spreads_after(m, NS_PER_S));
-	CHECK_FALSE(spreads_after(m, NS_PER_S));
-	CHECK_U64_EQ(world.weighings, 1);
-	pretend_small_files(m, SPREAD_HEAVY_BYTES / 2);
-	CHECK_TRUE(spreads_after(m, NS_PER_S));
-}
-
 static int space(void *ctx, uint64_t *total, uint64_t *free, uint64_t *least)
 {
 	(void)ctx;
@@ -746,7 +735,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_claiming_mount_makes_spread_files_in_memory),
 	CHECK_TEST(a_new_mount_finds_a_heavy_place_and_sees_it_emptied),
 	CHECK_TEST(a_writer_weighs_again_and_outlasts_a_failure),
-	CHECK_TEST(beside_old_nodes_the_mount_counts_alone),
 	CHECK_TEST(a_tight_store_spreads_small_files_sooner),
 	CHECK_TEST(a_claiming_mount_spends_credit_in_a_tight_store),
 	CHECK_TEST(a_silent_group_gets_one_probe_and_no_file),

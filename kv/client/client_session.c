@@ -12,7 +12,6 @@
 
 #define FIELD_OPENED ((struct txn_field){.offset = 8, .width = 8})
 #define LEAVE_NS     (2 * NS_PER_S) /* a clean end waits so long for a cluster that is away */
-#define REFUSAL_NS   (60 * NS_PER_S) /* nodes of 0.5.0 refuse a new deferral, and log that */
 
 static int issue_id(struct kv_client *c, uint64_t deadline_ns, uint64_t *id)
 {
@@ -190,7 +189,7 @@ static bool deferral_is_due(const struct kv_client *c)
 	       env_mono_ns(c->cfg.env) >= c->locks.retry_ns;
 }
 
-/* It is no part of a renewal, which a full store and older nodes must accept. */
+/* It is no part of a renewal, which a full store must accept. */
 static void store_deferral(struct kv_client *c)
 {
 	struct buf key = BUF_INIT, name = BUF_INIT;
@@ -218,8 +217,7 @@ static void store_deferral(struct kv_client *c)
 		return;
 	c->locks.unsure = err != 0;
 	if (err)
-		c->locks.retry_ns =
-			env_mono_ns(c->cfg.env) + (err == ERR_ACCESS ? REFUSAL_NS : period_ns);
+		c->locks.retry_ns = env_mono_ns(c->cfg.env) + period_ns;
 }
 
 void kv_client_note_locks(struct kv_client *c, bool any)

@@ -19,8 +19,6 @@ static bool ask(struct kv_client *c, const struct kv_call *call, uint32_t node, 
 	struct slice body;
 	int err = kv__call_node(c, call, node, deadline_ns, &reply, &body), status = 0;
 
-	if (err == ERR_UNSUPPORTED || err == ERR_ACCESS) /* an older node, which may count refusals */
-		c->max_stale_ns = 0;
 	if (!err)
 		err = tsm_reply_head(body, &status, &(uint64_t){0}, &(uint32_t){0});
 	if (!err && !status)
@@ -46,7 +44,7 @@ static bool read_part(struct kv_client *c, const struct txn_part *part, uint64_t
 			first = i;
 	if (!buf_ok(&request))
 		g.member_count = 0;
-	for (uint32_t i = 0; i < g.member_count && !answered && c->max_stale_ns; i++) {
+	for (uint32_t i = 0; i < g.member_count && !answered; i++) {
 		uint32_t node = g.members[(first + i) % g.member_count];
 
 		answered = ask(c, &call, node, deadline_ns, r);

@@ -265,8 +265,6 @@ static int read_who(struct slice reply, struct kv_who *out)
 	switch (e.err) {
 	case 0:
 		return kv_who_decode(e.body, out) != 0 ? ERR_UNREACHABLE : 0;
-	case ERR_UNSUPPORTED:
-		return 0;
 	case ERR_ACCESS:
 	case ERR_LIMIT:
 		return e.err;
@@ -283,7 +281,6 @@ static int ask_who(struct transport_peer *p, uint64_t deadline_ns, struct kv_who
 	struct slice body = slice_str(p->transport->trust->is_operator ? KV_WHO_OPERATOR : KV_WHO_HOLDS);
 	int err = net_call(p->peer, KV_WHO, &body, 1, deadline_ns, &reply);
 
-	*out = (struct kv_who){.role = KV_ROLE_NODE, .owner = KV_NO_UID}; /* of an older program */
 	if (!err)
 		err = read_who(buf_slice(&reply), out);
 	buf_release(&reply);
@@ -310,7 +307,7 @@ static int hear_witnesses(struct transport_peer *p, uint64_t deadline_ns)
 static int greet_once(struct transport_peer *p, uint64_t deadline_ns, bool as_witness)
 {
 	uint64_t restarts = p->restarts, opens = p->opens + !conn_of(p);
-	struct kv_who answer;
+	struct kv_who answer = {0};
 	int err = ask_who(p, deadline_ns, &answer), doubt = 0;
 	bool answered = !err || err == ERR_ACCESS || err == ERR_UNKNOWN_KEY;
 
@@ -370,7 +367,7 @@ static int look_at_reply(struct transport_peer *p, uint8_t type, struct slice re
 
 	if (type == KV_CLAIM || type == KV_FILE || kv_envelope_decode(reply, &e) != 0)
 		return 0;
-	if (e.err == ERR_ACCESS && type != KV_READ_STALE) /* older nodes refuse that to most roles */
+	if (e.err == ERR_ACCESS)
 		kv__trust_trouble(trust, KV_TROUBLE_ROLE, p->address);
 	if (type != KV_MAP || e.err)
 		return 0;

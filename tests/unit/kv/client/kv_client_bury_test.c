@@ -352,9 +352,8 @@ static void lock_deferral_story(struct kcf *f)
 	kv_client_note_locks(f->client, true);
 	CHECK_TRUE(deferrals_within(f, 3000) > 0);
 	deferrals.answer = 0;
-	CHECK_INT_EQ(deferrals_within(f, 55000), 0);
-	CHECK_TRUE(kv_client_session_is_sure(f->client));
 	CHECK_INT_EQ(deferrals_within(f, 20000), 1);
+	CHECK_TRUE(kv_client_session_is_sure(f->client));
 	CHECK_U64_EQ(deferrals.ns, LOCK_DEFERRAL_NS);
 }
 

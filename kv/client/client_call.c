@@ -97,7 +97,7 @@ struct attempt {
 	uint64_t refused_ns, full_ns;
 	bool *unknown;
 	struct slice leased, rest[2]; /* as in struct kv_call */
-	bool sent_leased, late;
+	bool late;
 	bool urgent, was_lost, is_read;
 	bool pushes;
 	struct kv_blocks *ahead; /* only for the first attempt */
@@ -232,11 +232,6 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 		if (slice_eq(e->body, slice_str(KV_OVER_QUOTA)))
 			return ERR_QUOTA;
 		return kv__space_pause(a->c, &a->full_ns, a->deadline_ns);
-	case ERR_UNSUPPORTED:
-		if (!a->sent_leased)
-			return e->err;
-		a->c->unleased_ns[a->node % NODES_MAX] = env_mono_ns(a->c->cfg.env) + UNLEASED_NS;
-		return 0;
 	case ERR_TIMEOUT: /* of a watch, by the leader */
 		a->c->leader[a->group] = a->node;
 		return e->err;
@@ -299,9 +294,8 @@ static int call_node(struct attempt *a, uint8_t type, struct slice request, stru
 		return ERR_UNREACHABLE;
 	snprintf(address, sizeof(address), "%s", known);
 	/* kv_group_request, with the body's bytes behind the head instead of copied into it */
-	a->sent_leased = a->leased.len && env_mono_ns(env) >= a->c->unleased_ns[a->node % NODES_MAX];
-	kv_group_request_head(&head, a->group, (a->sent_leased ? a->leased.len : 0) + len);
-	if (a->sent_leased) {
+	kv_group_request_head(&head, a->group, a->leased.len + len);
+	if (a->leased.len) {
 		q.type = KV_LEASED;
 		buf_add_slice(&head, a->leased);
 	}

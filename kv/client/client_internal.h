@@ -30,7 +30,6 @@
 #define SUSPECT_NS	 (250 * NS_PER_MS) /* a node that broke off is not asked again so soon */
 #define SILENT_NS	 (100 * NS_PER_MS) /* nor one that was silent while an attempt ran out */
 #define DOWN_NS		 (500 * NS_PER_MS) /* added to both while it has no connection: an election */
-#define UNLEASED_NS	 (10 * NS_PER_S) /* a node without KV_LEASED may be upgraded by then */
 #define SESSION_RENEW_NS (10 * NS_PER_S) /* at least every so often, */
 #define SESSION_RENEWALS 6u /* and so many times within its time */
 #define SESSION_RENEWED	 ((struct txn_field){.offset = 0, .width = 8})
@@ -67,7 +66,6 @@ struct kv_client {
 	bool used[GROUPS_MAX];	     /* groups that may hold replies of this session */
 	uint64_t suspect_ns[NODES_MAX]; /* until then others are asked first */
 	uint64_t heard_ns[NODES_MAX];	/* when the node answered last, whatever it was */
-	uint64_t unleased_ns[NODES_MAX]; /* until then the node gets no KV_LEASED */
 	uint64_t probe_ns[GROUPS_MAX];	 /* until then no overdue call asks who leads */
 	uint32_t hints[GROUPS_MAX];	 /* answers that have named a leader, suspect or not */
 	struct kv_window window;

@@ -21,7 +21,6 @@ static struct {
 	struct kv_waiver waiver; /* the last of the last write */
 	unsigned waivers;
 	uint64_t objects; /* that the client knew when it sent the last one */
-	bool old;	  /* they do not know KV_LEASED */
 } nodes;
 
 static struct kv_client_stats stats(void)
@@ -62,9 +61,9 @@ static int call(struct kv_transport *t, const char *address, uint8_t type,
 	snprintf(nodes.wishes, sizeof(nodes.wishes), "%s", lease_wishes_text(nodes.last.wishes));
 	if (nodes.last.op == KV_LEASED_EXEC)
 		note_waivers(nodes.last.wishes);
-	if (nodes.old || rest.len == 0) {
+	if (rest.len == 0) {
 		buf_reset(reply);
-		kv_envelope_encode(reply, nodes.old ? ERR_UNSUPPORTED : 0, 0, 1, (struct slice){0});
+		kv_envelope_encode(reply, 0, 0, 1, (struct slice){0});
 		err = fiber_sleep(KCF_LATENCY_NS);
 	} else {
 		kv_group_request_encode(&inner, q.group, rest);
@@ -410,21 +409,6 @@ STORY(the_least_recently_used_objects_go)
 	CHECK_STR_EQ(run("4I"), "d");
 }
 
-STORY(an_old_node_gets_plain_calls_for_a_while)
-{
-	nodes.old = true;
-	kcf_forget(&k);
-	run("7I=d");
-	run("7I");
-	CHECK_U64_EQ(kcf_count(&k, KV_EXEC), 1);
-	CHECK_U64_EQ(kcf_count(&k, KV_READ), 1);
-	CHECK_U64_EQ(nodes.calls[KV_LEASED_EXEC], 1);
-	CHECK_U64_EQ(nodes.calls[KV_LEASED_READ], 0);
-	fiber_sleep(10 * NS_PER_S);
-	run("7I");
-	CHECK_U64_EQ(nodes.calls[KV_LEASED_READ], 1);
-}
-
 STORY(a_client_that_ends_leaves_and_has_no_heir)
 {
 	kv_client_close(k.client);
@@ -500,7 +484,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(wishes_follow_the_reads),
 	CHECK_TEST(one_read_at_a_time_wishes_for_a_range_of_names),
 	CHECK_TEST(the_least_recently_used_objects_go),
-	CHECK_TEST(an_old_node_gets_plain_calls_for_a_while),
 	CHECK_TEST(a_client_that_ends_leaves_and_has_no_heir),
 	CHECK_TEST(recalls_that_arrive_together_share_an_acknowledgement),
 	CHECK_TEST(a_rescue_ends_leases_and_session),

@@ -49,8 +49,6 @@ static int watch(struct kv_client *c, struct slice key, bool keeps, uint64_t ver
 			return ERR_CANCELED;
 		q.wait_ns = end - at < WATCH_ROUND_NS ? end - at : WATCH_ROUND_NS;
 		err = watch_round(c, keeps ? KV_KEEP : KV_WATCH, &q, deadline, now);
-		if (err == ERR_UNSUPPORTED && keeps) /* by this node; the next leader may know it */
-			err = watch_round(c, KV_WATCH, &q, deadline, now);
 		if (err == ERR_WRONG_SHARD)
 			err = kv__map_was_stale(c, map, &backoff, deadline);
 		else if (kv__worth_another_try(err))

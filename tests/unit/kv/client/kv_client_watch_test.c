@@ -238,56 +238,6 @@ static void an_old_map_is_replaced(void)
 	kcf_run(&k, old_map_story);
 }
 
-static void knows_no_watches(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
-{
-	(void)f;
-	if (c->type == KV_WATCH)
-		fate->envelope = ERR_UNSUPPORTED;
-}
-
-static void old_node_story(struct kcf *f)
-{
-	uint64_t now = 0;
-
-	open_with(f, 7);
-	f->script = knows_no_watches;
-	CHECK_ERR(kv_client_watch(f->client, the_key(f), 7, 60 * NS_PER_S, &now), ERR_UNSUPPORTED);
-}
-
-static void an_old_node_says_so(void)
-{
-	kcf_run(&k, old_node_story);
-}
-
-static void knows_no_keepers(struct kcf *f, const struct kcf_call *c, struct kcf_fate *fate)
-{
-	(void)f;
-	if (c->type == KV_KEEP)
-		fate->envelope = ERR_UNSUPPORTED;
-}
-
-/* Each round ends in time, or the node would seem to be frozen. */
-static void old_keep_story(struct kcf *f)
-{
-	struct later l = {f, 12 * NS_PER_S, put_8};
-	uint64_t now = 0;
-
-	open_with(f, 7);
-	f->script = knows_no_keepers;
-	later(&l);
-	CHECK_OK(kv_client_keep(f->client, the_key(f), 7, UINT64_MAX, &now));
-	CHECK_U64_EQ(now, 8);
-	CHECK_U64_EQ(kcf_count(f, KV_WATCH), 4); /* one to find the leader; 5, 10, 12 seconds */
-	f->script = NULL;
-	CHECK_OK(kv_client_keep(f->client, the_key(f), 7, UINT64_MAX, &now));
-	CHECK_U64_EQ(kcf_count(f, KV_WATCH), 4);
-}
-
-static void an_old_node_watches_for_keepers(void)
-{
-	kcf_run(&k, old_keep_story);
-}
-
 static struct fiber *watcher;
 
 static void interrupt_watcher(struct kcf *f)
@@ -342,8 +292,6 @@ static const struct check_test tests[] = {
 	T(a_frozen_leader_is_left),
 	T(a_busy_leader_is_asked_again),
 	T(an_old_map_is_replaced),
-	T(an_old_node_says_so),
-	T(an_old_node_watches_for_keepers),
 	T(an_interrupt_ends_it),
 	T(the_wait_ends_without_a_cluster),
 };

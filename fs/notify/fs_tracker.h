@@ -41,11 +41,6 @@ struct fs_event {
 	bool is_above;	 /* the name only leads to a tree */
 };
 
-enum fs_tracker_warning {
-	FS_TRACKER_FULL,    /* the tree of @top has more entries than the limit; or, with 0, no more */
-	FS_TRACKER_COMPARES, /* a node has no feed, so the tracker reads all every few seconds */
-};
-
 struct fs_tracker_config {
 	fs_ino root;
 	const char *const *paths; /* below the root, through no symlink; "" is the root */
@@ -55,7 +50,8 @@ struct fs_tracker_config {
 	bool skips_own;	      /* no events for what programs change through this file system */
 	/* May block. After an error, the round ends and the event comes again. */
 	int (*tell)(void *ctx, const struct fs_event *e);
-	void (*warn)(void *ctx, enum fs_tracker_warning what, fs_ino top);
+	/* The tree of @top has more entries than the limit; or, with 0, no more. */
+	void (*warn)(void *ctx, fs_ino top);
 	/* Keeps @records for fs_tracker_load, after the earlier ones or instead of them. Must not
 	 * block; may be NULL. */
 	void (*save)(void *ctx, struct slice records, bool replaces);

@@ -102,9 +102,7 @@ static void on_reset(void *tracker, bool is_refused)
 {
 	struct fs_tracker *t = tracker;
 
-	if (is_refused && !t->compares)
-		t->cfg.warn(t->cfg.ctx, FS_TRACKER_COMPARES, 0);
-	t->compares |= is_refused;
+	(void)is_refused;
 	t->is_stale = true;
 	fiber_cond_broadcast(&t->work);
 }
@@ -325,7 +323,7 @@ static void check_space(struct fs_tracker *t)
 		return;
 	t->full = 0;
 	t->is_stale = true;
-	t->cfg.warn(t->cfg.ctx, FS_TRACKER_FULL, 0);
+	t->cfg.warn(t->cfg.ctx, 0);
 }
 
 int fs_tracker_round(struct fs_tracker *t)

@@ -61,7 +61,7 @@ struct fs_tracker {
 	struct buf skipped;	/* numbers of directories that seem to leave the trees */
 	bool is_stale;		/* everything is in doubt */
 	bool has_deferred;	/* the last round has left something to the next one */
-	bool is_listing, compares;
+	bool is_listing;
 	fs_ino full; /* the top of the tree that has met the limit; or 0 */
 	struct buf moved_in; /* numbers of the directories with `has_moved_in` */
 	int64_t moved_ns;    /* the latest time of such a move */

@@ -123,7 +123,7 @@ static void note_full(struct fs_tracker *t, const struct picture_inode *dir)
 	while (dir != t->picture.root && LIST_FIRST(&dir->names)->dir->step == PICTURE_WHOLE)
 		dir = LIST_FIRST(&dir->names)->dir;
 	if (!t->full)
-		t->cfg.warn(t->cfg.ctx, FS_TRACKER_FULL, t->full = dir->ino);
+		t->cfg.warn(t->cfg.ctx, t->full = dir->ino);
 }
 
 /* A new file is still open, unless a notice says otherwise. The rest of a known inode's facts stay,

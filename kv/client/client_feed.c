@@ -65,10 +65,10 @@ static void restart(const struct poller *p)
 		fiber_interrupt(p->fiber);
 }
 
-static void reset(const struct poller *p, bool is_refused)
+static void reset(const struct poller *p)
 {
 	if (p->is_read && !p->feed->closing)
-		p->feed->listener.reset(p->feed->listener.ctx, is_refused);
+		p->feed->listener.reset(p->feed->listener.ctx, false);
 }
 
 /* ---- polls ---- */
@@ -87,7 +87,7 @@ static int take_answer(struct poller *p, struct slice body, bool *matches)
 	p->cursor = kv_feed_cursor_decode(&d);
 	p->number = p->feed->client->number;
 	if (is_reset)
-		reset(p, false);
+		reset(p);
 	while (kv_hint_next(&d, &kind, &key)) {
 		*matches |= kv_feed_filter_has(&p->filter, key);
 		l->hint(l->ctx, kind, key);
@@ -136,7 +136,7 @@ static void poller_main(void *arg)
 			continue;
 		if (err) {
 			p->cursor = (struct kv_feed_cursor){0};
-			reset(p, err == ERR_PROTO);
+			reset(p);
 		}
 		p->is_ready = true;
 		CHECK(p->syncs_done <= syncs);
@@ -150,7 +150,7 @@ static void poller_main(void *arg)
 		if (err || matches)
 			(void)fiber_sleep(err ? REFUSED_POLL_NS : pause_ns);
 	}
-	reset(p, false); /* another group has its places now */
+	reset(p); /* another group has its places now */
 	p->cursor = (struct kv_feed_cursor){0};
 	p->fiber = NULL;
 	p->is_started = p->is_ready = false;
@@ -317,8 +317,6 @@ static int read_part(void *ctx, uint32_t index)
 				buf_slice(&part->body));
 		buf_must(&request);
 		err = ask(c, part->group, buf_slice(&request), &reply, &body);
-		if (err == ERR_PROTO) /* a released node */
-			err = ask(c, part->group, buf_slice(&part->body), &reply, &body);
 	} while (kv__worth_another_try(err) && (err = kv__pause(c, &backoff_ns, UINT64_MAX)) == 0);
 	if (!err)
 		err = txn_result_merge(r->result, body);
@@ -399,8 +397,8 @@ static int sync_group(void *ctx, uint32_t index)
 		err = tsm_locked_names_decode(body, hint_locked, p);
 	buf_release(&request);
 	buf_release(&reply);
-	if (err) /* a released node, or a group that is gone: a reset follows */
-		return err == ERR_PROTO || err == ERR_WRONG_SHARD ? 0 : err;
+	if (err) /* if the group is gone, a reset follows */
+		return err == ERR_WRONG_SHARD ? 0 : err;
 	wanted = ++p->syncs;
 	restart(p);
 	while (!err && p->is_started && p->syncs_done < wanted)

@@ -20,18 +20,12 @@
 
 /* ---- what the tracker says ---- */
 
-static void warn(void *notify, enum fs_tracker_warning what, fs_ino top)
+static void warn(void *notify, fs_ino top)
 {
 	struct mount_notify *n = notify;
 	const struct mount_config *cfg = n->mount->cfg;
 	struct buf path = BUF_INIT;
 
-	if (what == FS_TRACKER_COMPARES) {
-		log_warn(LOG_NAME ": a node runs paxfs 0.6 or older, so option notify reads its trees "
-				  "every few seconds: upgrade all nodes",
-			 cfg->mountpoint);
-		return;
-	}
 	n->full = top;
 	fs_tracker_path(n->tracker, top, &path);
 	buf_add_u8(&path, 0);

@@ -229,12 +229,10 @@ static int tell(void *ctx, const struct fs_event *e)
 	return 0;
 }
 
-static void warn(void *ctx, enum fs_tracker_warning what, fs_ino top)
+static void warn(void *ctx, fs_ino top)
 {
 	struct peer *p = ctx;
 
-	if (what == FS_TRACKER_COMPARES)
-		sim_violation("a node has refused the feed");
 	p->told.is_full = top != 0;
 }
 

@@ -65,14 +65,11 @@ static int print(void *printer, const struct fs_event *e)
 	return ++p->watch->printed == p->watch->count ? ERR_CANCELED : 0;
 }
 
-static void warn(void *printer, enum fs_tracker_warning what, fs_ino top)
+static void warn(void *printer, fs_ino top)
 {
 	const struct printer *p = printer;
 
-	if (what == FS_TRACKER_COMPARES)
-		cli_error(0, "warning: a node runs paxfs 0.6 or older, so changes show only every few "
-			     "seconds: upgrade all nodes");
-	else if (top)
+	if (top)
 		cli_error(0, "warning: %s has more than %llu entries, and further ones do not show: "
 			     "raise --max-entries",
 			  p->watch->path->typed, (unsigned long long)p->watch->entries_max);

@@ -73,28 +73,14 @@ static int take_exclusive(struct mount *mt)
 	return err;
 }
 
-static int check_level(struct mount *mt)
-{
-	int err = kv_client_can_claim(mt->client);
-
-	if (err == ERR_LEVEL)
-		return msg_set(mt->msg, err,
-			       "option cache=fsync needs a store of level 4: upgrade all nodes and "
-			       "run `paxfs upgrade --finish`, or mount without the option");
-	return err ? msg_set(mt->msg, err, "cannot read the store's level: %s", err_text(err)) : 0;
-}
-
 /* A successor keeps the kind of its mount, whatever the store has become. */
-static int open_fs(struct mount *mt, struct fs_options *o, bool session)
+static int open_fs(struct mount *mt, struct fs_options *o)
 {
 	const struct handover_head *head = mt->state->head;
-	int err = 0;
 
 	if (!(head->observer & HANDOVER_TREELESS)) {
-		if (o->cache_fsync && session)
-			err = check_level(mt);
-		if (!err)
-			err = fs_open(&mt->backend, o, &mt->fs, mt->msg);
+		int err = fs_open(&mt->backend, o, &mt->fs, mt->msg);
+
 		if (err != ERR_READ_ONLY || head->phase != HANDOVER_NEW)
 			return err;
 	}
@@ -195,7 +181,7 @@ int mount__connect(struct mount *mt, bool session)
 	o.fence = mt->cfg->options->file_fence ? NULL : &mt->fence->table;
 	choose_kind(mt, &o);
 	fs_backend_kv(&mt->backend, mt->client, loop_env(mt->loop), loop_fibers(mt->loop));
-	err = open_fs(mt, &o, session);
+	err = open_fs(mt, &o);
 	if (err)
 		return err;
 	note_kind(mt, &o);

@@ -432,19 +432,6 @@ int kv_snap_publish(struct kv_client *c, const char *name, bool published, struc
 	return err == ERR_STALE ? explain_broken(m, name) : kv__snap_explain(m, err, name);
 }
 
-static bool needs_annex(struct kv_snap_schedule s)
-{
-	return s.weekly || s.monthly || s.publish;
-}
-
-/* An older leader of meta would ignore the annex. Claims came with the same level. */
-static int check_annex_level(struct kv_client *c)
-{
-	int err = kv__session_open(c, kv__deadline(c));
-
-	return err ? err : kv_client_can_claim(c);
-}
-
 static int set_schedule(struct snap_edit *e, void *ctx)
 {
 	e->head.schedule = *(const struct kv_snap_schedule *)ctx;
@@ -459,8 +446,6 @@ int kv_snaps_schedule(struct kv_client *c, struct kv_snap_schedule s, struct msg
 		return msg_set(m, ERR_LIMIT, "a schedule can keep at most %u snapshots in all",
 			       SNAP_SCHEDULED_MAX);
 	err = check_level(c);
-	if (!err && needs_annex(s))
-		err = check_annex_level(c);
 	if (!err)
 		err = kv__snap_edit(c, "", kv__deadline(c), set_schedule, &s);
 	return kv__snap_explain(m, err, "");

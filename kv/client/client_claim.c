@@ -333,16 +333,3 @@ int kv__release(struct txn_executor *x, const struct txn_claim *k)
 		kv__session_refused(c, k->session);
 	return !is_current(c, k->session) || (err == ERR_LEVEL && !k->stamp) ? 0 : err;
 }
-
-/* Meta gets the release of a claim that never was. */
-int kv_client_can_claim(struct kv_client *c)
-{
-	const struct txn_claim none = {.place = 1, .session = c->id, .sequence = ++c->sequence};
-	struct buf command = BUF_INIT;
-	bool unknown = false;
-	uint64_t stamp;
-
-	c->used[0] = true;
-	tsm_command_release(&command, &none, ++c->sequence);
-	return send_command(c, 0, &command, kv__deadline(c), &unknown, &stamp);
-}

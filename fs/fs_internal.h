@@ -159,7 +159,6 @@ struct fs {
 	bool is_version_3;		   /* false: it was not, when last read */
 	uint64_t hash_mask; /* all ones; tests make ties with fewer */
 	bool scatter; /* for tests of two-phase commit: no new directory stays near its parent */
-	bool no_turns; /* for tests: writes ignore turns and may give up, as in 0.4.0 */
 	uint64_t epoch; /* how many sessions of this mount have ended */
 	struct half_clock store_clock; /* from the stamps of its writes */
 	struct fs_hints hints;

@@ -160,7 +160,7 @@ bool fs__err_of_state(int err)
  * it brings a fresh record. */
 static bool skips_wait(const struct fs_op *op)
 {
-	return op->conflicts > BACKOFF_SKIPS && op->r.status == ERR_CONDITION && !op->fs->no_turns &&
+	return op->conflicts > BACKOFF_SKIPS && op->r.status == ERR_CONDITION &&
 	       env_random(op->fs->b.env) % 2 == 0;
 }
 

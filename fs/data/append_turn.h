@@ -15,7 +15,7 @@ struct fs_appender { /* of one append or truncate; begins as zeros */
 
 static inline bool fs__has_turns(const struct fs *fs)
 {
-	return !fs->view && !fs->no_turns;
+	return !fs->view;
 }
 
 /* Does this value of an inode's atime_set name a turn? */

@@ -316,7 +316,7 @@ static int write_piece(struct fs_file *f, uint64_t epoch, uint64_t offset, struc
 			err = try_piece(&op, f->node, offset, &now, how);
 		if (!fs__err_transient(err))
 			break;
-		if (op.r.status == ERR_CONDITION && !f->fs->no_turns) {
+		if (op.r.status == ERR_CONDITION) {
 			/* write(2) must not give up with EAGAIN, so only a signal ends these tries. */
 			op.conflicts -= op.conflicts > FS_CONFLICTS_MAX / 2;
 			op.m.keeps_interrupt = true;

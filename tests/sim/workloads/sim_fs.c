@@ -397,7 +397,6 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 	}
 	(*out)->scatter = true;
 	sim_spread_tune(*out);
-	(*out)->no_turns = !sim_draws(SIM_GEN_TURNS);
 	hsim_take_over(m, *out);
 	if (m->cache_fsync)
 		ysim_tune(*out);

@@ -229,7 +229,6 @@ static void mount_store(struct mount *m, struct sim_client_env *e)
 	} while (sim_admin_raise_again(&b) != 0 || fs_open(&b, &o, &m->fs, &why) != 0);
 	m->fs->scatter = true;
 	sim_spread_tune(m->fs);
-	m->fs->no_turns = !sim_draws(SIM_GEN_TURNS);
 	if (o.cache_fsync)
 		ysim_tune(m->fs);
 }

@@ -60,7 +60,6 @@ static void attach(struct tenant *t)
 	} while (fs_open(&b, &o, &t->fs, &why) != 0 && fiber_sleep(RETRY_NS) == 0);
 	t->fs->scatter = true;
 	sim_spread_tune(t->fs);
-	t->fs->no_turns = !sim_draws(SIM_GEN_TURNS);
 }
 
 static void detach(struct tenant *t)

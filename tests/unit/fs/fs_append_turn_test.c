@@ -198,16 +198,6 @@ FSC_CASE(a_log_is_shortened)
 	cut_beside_appends(m, 1000, 10);
 }
 
-FSC_CASE(an_append_outlasts_a_mount_without_turns)
-{
-	begin(m);
-	add_writer(m, 10 * MS)->m->fs->no_turns = true;
-	add_writer(m, 15 * MS);
-	race(m, 40 * NS_PER_S);
-	CHECK_TRUE(writers[1].m->fs->stats.retries > FS_CONFLICTS_MAX);
-	CHECK_U64_EQ(writers[1].count, 1);
-}
-
 /* As the client does when a signal comes, and the request is executed before its CANCEL. */
 static int signalled_exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
 {
@@ -317,7 +307,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_small_log_is_emptied),
 	CHECK_TEST(a_large_log_is_emptied),
 	CHECK_TEST(a_log_is_shortened),
-	CHECK_TEST(an_append_outlasts_a_mount_without_turns),
 	CHECK_TEST(a_signal_ends_only_an_append_that_has_lost),
 	CHECK_TEST(a_read_after_a_turn_sets_the_access_time),
 	CHECK_TEST(the_parts_of_an_append_stay_together),

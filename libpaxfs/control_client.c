@@ -124,14 +124,6 @@ int channel_open_fd(int dir, const char *path, int flags)
 	return high < 0 ? -EMFILE : high;
 }
 
-static void on_version(void *ctx, const char *kind, char *fields)
-{
-	struct channel *c = ctx;
-
-	if (strcmp(kind, "version") == 0)
-		c->version = (unsigned)strtoul(channel_field(&fields), NULL, 10);
-}
-
 int channel_start(struct channel *c, int fd, const char *place)
 {
 	/* A waiting read holds the pages of its buffer. If another thread forked and then wrote to
@@ -139,20 +131,15 @@ int channel_start(struct channel *c, int fd, const char *place)
 	void *pages = mmap(NULL, RECORDS_SIZE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS,
 			   -1, 0);
 	char ours[16];
-	int err;
 
-	*c = (struct channel){.place = place, .fd = fd, .version = 1};
+	*c = (struct channel){.place = place, .fd = fd};
 	if (pages == MAP_FAILED) {
 		close(fd);
 		return msg_set(&c->why, ERR_NOMEM, "%s", err_text(ERR_NOMEM));
 	}
 	c->records = pages;
 	snprintf(ours, sizeof(ours), "%u", CONTROL_VERSION);
-	err = channel_ask(c, "version", ours, on_version, c);
-	if (err != ERR_USAGE)
-		return err;
-	c->why.text[0] = '\0';
-	return 0;
+	return channel_ask(c, "version", ours, NULL, NULL);
 }
 
 void channel_close(struct channel *c)
@@ -185,12 +172,7 @@ int channel_begin(struct channel *c, bool held, const char *label, char id[CHANN
 
 int channel_touch(struct channel *c, const char *id)
 {
-	if (c->version >= 2)
-		return channel_ask(c, "touch", id, NULL, NULL);
-	return msg_set(&c->why, ERR_UNSUPPORTED,
-		       "the mount on %s has no --touch: an older paxfs serves it; unmount it, and "
-		       "mount again with this version",
-		       c->place);
+	return channel_ask(c, "touch", id, NULL, NULL);
 }
 
 void channel_discard(struct channel *c, const char *id)

@@ -28,7 +28,6 @@ struct channel {
 	const char *place; /* the mount point, for messages; borrowed */
 	int fd;
 	char *records;	  /* NULL: it is closed */
-	unsigned version; /* of the protocol, as agreed */
 	bool cut_short;	  /* a request has not ended, so no other can follow */
 	struct msg why;	  /* of the last request that failed */
 	/* Asked before a request and before each read. NULL: signals end nothing. */

@@ -41,16 +41,15 @@
  *     end ERROR TEXT              ERROR: the number of a code of base/err.h, 0 for success; TEXT:
  *                                 one sentence for the user that says what to do, or empty
  *
- * A mount of version 1 answers "version" with USAGE, as all mounts answer an unknown request. A
- * client that does not ask gets version 1. Clients skip unknown records. From version 2, the
- * process that asked owns the channel: when it closes the file, held views end though children
- * still have copies.
+ * A mount answers an unknown request with USAGE. A client that does not ask for a version gets
+ * version 1. Clients skip unknown records. From version 2, the process that asked owns the
+ * channel: when it closes the file, held views end though children still have copies.
  *
  * Mounts of 0.7.0 do not know "groups" and "guard". mount/views/README.md explains them.
  *
  * A view's root has no control directory, and answers ENODATA for CONTROL_XATTR. A held view has an
  * empty directory of that name, as a mount point. Any other view has a symlink to the control
- * directory. With older mounts, they have neither.
+ * directory.
  *
  * On a read-only mount, opening the file gives EROFS.
  * EMFILE: the user has too many channels. A write gives EINVAL unless it
@@ -65,7 +64,7 @@
 #define PAXFS_MOUNT_CONTROL_PROTOCOL_H
 
 #define CONTROL_VERSION	  2u
-#define CONTROL_XATTR	  "paxfs.control" /* in no list of names; older mounts do not have it */
+#define CONTROL_XATTR	  "paxfs.control" /* in no list of names */
 #define CONTROL_DIR	  ".paxfs"	  /* unless -o control_dir says otherwise */
 #define CONTROL_FILE	  "control"
 #define CONTROL_VIEWS	  "txn"

@@ -226,13 +226,12 @@ static bool attach(const struct mount_table *t, const struct cover *c)
 	       (errno == ENOENT && block(place));
 }
 
-/* For the snapshots. An older mount has no place for it. */
+/* For the snapshots. */
 static bool attach_control(const struct mount_table *t, const struct cover *c, int control)
 {
 	char *place = mem_must_printf("%s%s", c->row.place, strrchr(t->control, '/'));
-	bool ok = bind_from(control, place, 0)
-			  ? set_flags(place, MS_RDONLY | c->row.flags | t->whole->flags)
-			  : errno == ENOENT;
+	bool ok = bind_from(control, place, 0) &&
+		  set_flags(place, MS_RDONLY | c->row.flags | t->whole->flags);
 
 	mem_free(place);
 	return ok;

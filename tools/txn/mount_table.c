@@ -136,11 +136,6 @@ static int find_control(struct mount_table *t)
 				 "needs the whole mount to be visible, too",
 				 t->used->place, t->used->root);
 	n = getxattr(whole->place, CONTROL_XATTR, name, sizeof(name) - 1);
-	if (n == 0 || (n < 0 && (errno == ENODATA || errno == EOPNOTSUPP)))
-		return cli_error(CLI_FAILED,
-				 "the mount on %s has no transactions: an older paxfs serves it; "
-				 "unmount it, and mount again with this version",
-				 whole->place);
 	if (n < 0)
 		return cli_error(CLI_FAILED, "%s: %s", whole->place, strerror(errno));
 	t->whole = whole;

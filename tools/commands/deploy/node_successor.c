@@ -136,8 +136,7 @@ static int replace(struct datadir *d, const char *join)
 	if (datadir_replace_finish(d, &m) != 0)
 		return cli_error(CLI_FAILED, "%s", m.text);
 	log_warn("joining as a new node; remove %s/%s once `paxfs scrub --wait` finds the other nodes' "
-		 "copies sound; drop --id and --bootstrap before you go back to 0.5.0",
-		 d->path, DATADIR_REPLACED);
+		 "copies sound", d->path, DATADIR_REPLACED);
 	return CLI_OK;
 }
 

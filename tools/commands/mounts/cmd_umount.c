@@ -50,8 +50,8 @@ static int detach(const struct umount_args *a, const char *place)
 	return status < 0 ? UMOUNT_FAILED : status;
 }
 
-/* For a mount without a socket: a dead one, one of version 0.4, or one in another network
- * namespace. A child calls fsync, so that the wait can end. Returns an errno. */
+/* For a mount without a socket: a dead one, or one in another network namespace. A child
+ * calls fsync, so that the wait can end. Returns an errno. */
 static int sync_root(const char *place, uint64_t timeout_ns)
 {
 	struct child c = {.stdio = CHILD_STDIO(CHILD_CLOSED, CHILD_CLOSED, CHILD_CLOSED),

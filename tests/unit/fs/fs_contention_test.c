@@ -74,6 +74,13 @@ PENDING_CASE(a_flush_outlasts_any_number_of_conflicts)
 	CHECK_U64_EQ(rival.changes, rival.changes_max);
 }
 
+PENDING_CASE(a_write_outlasts_any_number_of_conflicts)
+{
+	contend((struct rival){.m = m, .change = set_new_group, .changes_max = 2 * FS_CONFLICTS_MAX});
+	write_as_stranger(true);
+	CHECK_U64_EQ(rival.changes, rival.changes_max);
+}
+
 PENDING_CASE(a_repeated_chmod_holds_no_write_up)
 {
 	for (int through = 0; through < 2; through++) {
@@ -118,6 +125,7 @@ PENDING_CASE(the_mode_of_a_stranger_does_not_wait)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(a_flush_outlasts_any_number_of_conflicts),
+	CHECK_TEST(a_write_outlasts_any_number_of_conflicts),
 	CHECK_TEST(a_repeated_chmod_holds_no_write_up),
 	CHECK_TEST(a_write_undoes_no_chmod),
 	CHECK_TEST(waits_do_not_outdate_every_try),

@@ -238,6 +238,24 @@ static void an_old_map_is_replaced(void)
 	kcf_run(&k, old_map_story);
 }
 
+/* Each round ends in time, or the node would seem to be frozen. */
+static void keep_story(struct kcf *f)
+{
+	struct later l = {f, 12 * NS_PER_S, put_8};
+	uint64_t now = 0;
+
+	open_with(f, 7);
+	later(&l);
+	CHECK_OK(kv_client_keep(f->client, the_key(f), 7, UINT64_MAX, &now));
+	CHECK_U64_EQ(now, 8);
+	CHECK_U64_EQ(kcf_count(f, KV_KEEP), 3); /* 5, 10, 12 seconds */
+}
+
+static void a_change_wakes_a_keeper(void)
+{
+	kcf_run(&k, keep_story);
+}
+
 static struct fiber *watcher;
 
 static void interrupt_watcher(struct kcf *f)
@@ -286,6 +304,7 @@ static void the_wait_ends_without_a_cluster(void)
 static const struct check_test tests[] = {
 	T(another_version_is_returned_at_once),
 	T(a_change_wakes),
+	T(a_change_wakes_a_keeper),
 	T(the_wait_ends),
 	T(leaders_are_followed),
 	T(the_leader_is_learned_from_its_timeouts),

@@ -1,5 +1,5 @@
 /* An intent tells a leader how to admit a transaction (docs/internals/quotas.md). It is the last
- * condition: that a key is absent which never exists. So released nodes ignore it. */
+ * condition: that a key is absent which never exists. */
 #ifndef PAXFS_BASE_INTENT_H
 #define PAXFS_BASE_INTENT_H
 

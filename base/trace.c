@@ -11,8 +11,7 @@
 #define FRAMES_MAX    ((1u << TRACE_FRAME_BITS) - 2)
 #define LEADERLESS_NS (5 * NS_PER_S) /* a client has tried the silent members by then */
 
-/* Released mounts ignore an unknown place. So a claim travels as a transaction lock without a
- * group. */
+/* A claim travels as a transaction lock without a group, as 0.7.0 sends and expects it. */
 void trace_wait_encode(struct buf *out, const struct trace_wait *w)
 {
 	bool is_claim = w->place.where == TRACE_CLAIM;

@@ -25,7 +25,7 @@ static struct kv_client *client_of(const struct fs *fs)
 
 /* ---- roots ---- */
 
-/* A released mount makes directories without a volume's number in one, so all ancestors count. */
+/* Old mounts have made directories without a volume's number in one, so all ancestors count. */
 static int check_outside(struct fs *fs, fs_ino dir)
 {
 	struct fs_inode rec = {.parent = dir};

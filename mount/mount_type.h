@@ -5,8 +5,8 @@
 #include <errno.h>
 #include <string.h>
 
-/* Commands of 0.3 take the root of each "fuse.paxfs" for the store's root, and would restore the
- * whole store. mount(8) drops the suffix when it looks for its helper. */
+/* It tells commands that the mount's root is not the store's root.
+ * mount(8) drops the suffix when it looks for its helper. */
 #define MOUNT_TYPE_SUBDIR ".subdir"
 
 static inline bool mount_type_is_paxfs(const char *type)

@@ -44,7 +44,7 @@ static inline bool net_who_has_user(const struct net_who *who) /* as its proof, 
 /* What one end shows in a handshake: a key, signed by @signer unless that is NULL. Both are copied. */
 struct net_badge;
 struct net_badge *net_badge_new(const struct net_secret *key, const struct net_secret *signer);
-/* Adds a second certificate, before the first use. Programs up to 0.4.0 ignore it. Takes NULL. */
+/* Adds a second certificate, before the first use. Takes NULL. */
 void net_badge_add_signer(struct net_badge *b, const struct net_secret *next_signer);
 void net_badge_free(struct net_badge *b); /* connections that use it live on; takes NULL */
 

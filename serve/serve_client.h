@@ -12,7 +12,7 @@ struct serve_client { /* borrows everything; makes one call at a time */
 	const struct kv_layout *layout;
 	uint64_t timeout_ns; /* 0: none */
 	/* Of at most KV_SNAP_NAME_MAX bytes, for STAT, GET, MGET and LIST; NULL: the live tree.
-	 * ERR_STALE: it is not published, or there is none. ERR_PROTO: the nodes are older. */
+	 * ERR_STALE: it is not published, or there is none. */
 	const char *snapshot;
 	struct fs_user user;
 	uint32_t groups[SERVE_GROUPS_MAX];

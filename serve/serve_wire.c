@@ -92,7 +92,7 @@ void serve_request_encode(struct buf *out, const struct serve_request *q)
 	enc_u64(out, q->limit_ns);
 	enc_u64(out, q->before);
 	enc_u64(out, q->behind);
-	if (q->snapshot[0]) /* older nodes refuse a request that goes on */
+	if (q->snapshot[0])
 		enc_bytes(out, slice_str(q->snapshot));
 }
 

@@ -150,7 +150,7 @@ static int verify_wait(struct ck *c, const struct txn_item *it)
 		ck__line(c, "damaged entry in the list of waits for locks");
 	}
 	err = tried ? ck__delete_key(c, it->key, version) : 0;
-	if (!is_bell) /* mounts up to 0.6.0 leave bells in normal use */
+	if (!is_bell) /* mounts up to 0.6.0 have left bells in normal use */
 		ck__problem(c, tried, err);
 	return 0;
 }

@@ -14,7 +14,7 @@ static bool is_same_wait(const struct fs_lock *a, const struct fs_lock *b)
 	return a->session == b->session && a->ticket == b->ticket;
 }
 
-/* Only waiters of this version count, because older ones ring no bell when they leave. In shared
+/* Only waiters with a place count, because the others ring no bell when they leave. In shared
  * memory, another mount's waiters may have to let this one pass. */
 static bool is_far(const struct lock_table *t, const struct fs_lock *w)
 {

@@ -1,5 +1,5 @@
 /* The records of a site and of its followers, in meta. Their keys lie between those of the catalog
- * of snapshots, where no released program looks. Later versions may add fields. */
+ * of snapshots. Later versions may add fields. */
 #include "base/u64.h"
 #include "kv/catalog/site_internal.h"
 #include "kv/features.h"

@@ -2,10 +2,10 @@
  * anonymous request under the condition of the head's version, so it happens at most once and needs
  * no session.
  *
- * Programs of level 3 refuse a longer head and new kinds. So the head continues in a key of its
- * own, the annex, and a weekly or monthly record is a manual one with its kind as the owner.
+ * In the stored format, the head continues in a key of its own, the annex. A weekly or monthly
+ * record is a manual one with its kind as the owner.
  * So are the records of mirrors; a base has its credential above the kind.
- * The time of the last backup has its own key, too, which programs before 0.5 never read.
+ * The time of the last backup has its own key, too.
  */
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,4 @@
-/* Witnesses, in meta: WITNESS_KEY | slot be16 -> the snapshot's time be64. Older programs never read
- * these keys, so they need no level. */
+/* Witnesses, in meta: WITNESS_KEY | slot be16 -> the snapshot's time be64. */
 #include "base/bytes.h"
 #include "kv/catalog/snap_internal.h"
 #include "kv/snapshot_stamp.h"

@@ -1,5 +1,5 @@
-/* Sessions whose holder is gone: found, and closed for it. Meta's leader looks. While nodes may be of
- * level 1, every client with a session does, each time that it renews its own.
+/* Sessions whose holder is gone: found, and closed for it. Meta's leader looks. In a store of level 1,
+ * as nodes of 0.7.0 may still run it, every client with a session does at each renewal.
  *
  * Dead is who has not renewed for the time that its record says *by the clock of the client that
  * watches*: it has seen the record unchanged all that time, from the return of one look to the beginning

@@ -41,10 +41,10 @@ enum handover_mark {
 	HANDOVER_MARK,
 };
 
-/* A free handle with this `opener` pins its `node` (mount_pins.h). 0.5.0 ignores or reuses it. */
+/* A free handle with this `opener` pins its `node` (mount_pins.h). */
 #define HANDOVER_PIN UINT64_MAX
 
-/* In `flags`: writes and locks fail, because the fence has dropped pages. 0.6.0 ignores it. */
+/* In `flags`: writes and locks fail, because the fence has dropped pages. */
 #define HANDOVER_SPOILED (1u << 30)
 
 struct handover_handle {
@@ -77,7 +77,7 @@ struct handover_chunk {
 	struct fs_grant grants[HANDOVER_CHUNK_GRANTS];
 };
 
-#define HANDOVER_TREELESS 2u /* in `observer`: the mount of a standby. 0.5.0 refuses it */
+#define HANDOVER_TREELESS 2u /* in `observer`: the mount of a standby */
 #define HANDOVER_READER	  4u /* in `observer`: it writes its locks and holds. 0.7.0 refuses it */
 
 struct handover_head {
@@ -108,8 +108,8 @@ struct handover_head {
 	uint64_t view_lookups[HANDOVER_VIEW_SLOTS]; /* the kernel's references to each range of ids */
 	int32_t name_threads[HANDOVER_NAMES];	    /* mount_names.c */
 	struct handover_mapped mapped[HANDOVER_MAPPED]; /* by number; a collision forgets the other */
-	uint64_t exclusive_token;			/* of -o exclusive, which 0.5.0 refuses; or 0 */
-	/* These two: of -o notify, which 0.6.0 refuses. */
+	uint64_t exclusive_token;			/* of -o exclusive; or 0 */
+	/* These two: of -o notify. */
 	_Atomic uint64_t journal; /* twice its length, plus the number of its area */
 	_Atomic uint64_t replayers[HANDOVER_REPLAYERS]; /* process << 32 | thread; or 0 */
 };

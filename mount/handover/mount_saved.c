@@ -310,8 +310,7 @@ void mount__saved_needs_hashes(struct mount *mt)
 	mt->state->head->saved_version = MOUNT_SAVED_VERSION;
 }
 
-/* Only large folios and pages without copies need the hashes. Otherwise, 0.6.0 can take the mount
- * back. */
+/* Only large folios and pages without copies need the hashes. */
 uint64_t mount__saved_version(const struct mount *mt)
 {
 	bool has_hashes = mt->features.large_folios || mt->state->head->saved_version > 1;

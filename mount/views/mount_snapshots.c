@@ -464,7 +464,7 @@ void mount__snapshots_carry(struct carrier *c)
 
 	carry_u64(c, &all->version);
 	carry_u64(c, &all->last_position);
-	if (all->treeless) /* no released program takes such a mount over */
+	if (all->treeless)
 		carry_u64(c, &all->latest_id);
 	for (s = all->named; s; s = s->hh.next)
 		carry_snapshot(c, all, s);

@@ -11,7 +11,7 @@
 #define NODE_SERVICE_STATE   "/var/lib/paxfs"
 #define NODE_SERVICE_DROP_IN "setup.conf"
 #define NODE_SERVICE_START   "\nExecStart=paxfs node --listen " /* ADDRESS --data DIR follow */
-/* DIR follows. The command lacks this option, so that version 0.5.0 can run the service. */
+/* DIR follows. Installed services have this comment in place of the option. */
 #define NODE_SERVICE_BLOCKS "\n# --blocks "
 
 struct node_service {

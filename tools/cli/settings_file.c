@@ -111,7 +111,6 @@ char *settings_file_value(const char *dir, const char *name, const char *key)
 	return value;
 }
 
-/* Version 0.5.0 expects single quotes. */
 char *settings_file_line(const char *key, const char *value)
 {
 	struct buf quoted = BUF_INIT;

@@ -178,8 +178,8 @@ static void one_write_rings_few_bells(void)
 	lock_table_release(&t);
 }
 
-/* 0.6.0 writes 0 there, and rings no bell when it leaves. */
-static void older_waiters_make_nobody_far(void)
+/* A read-only mount writes 0 there, and rings no bell when it leaves. */
+static void waiters_without_a_place_make_nobody_far(void)
 {
 	struct lock_call c = {.want = posix(9, EX, 0, 0)};
 	struct lock_table t;
@@ -226,7 +226,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_reader_passes_a_far_writer_of_its_mount_kept),
 	CHECK_TEST(a_long_wait_keeps_the_order),
 	CHECK_TEST(one_write_rings_few_bells),
-	CHECK_TEST(older_waiters_make_nobody_far),
+	CHECK_TEST(waiters_without_a_place_make_nobody_far),
 	CHECK_TEST(a_silent_reader_holds_up_no_other),
 };
 CHECK_MAIN(tests)

@@ -86,7 +86,7 @@ static void show_sessions(const struct closing *c)
 		if (!stays)
 			json_array_append_new(cut, json_integer((json_int_t)e->id));
 	}
-	fputs("Other users then need a token, and older programs cannot use the store.\n", c->out);
+	fputs("Other users then need a token.\n", c->out);
 	fflush(c->out);
 	json_object_set_new(c->args->result, "cut_off", cut);
 }

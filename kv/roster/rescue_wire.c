@@ -65,7 +65,8 @@ void kv_rescue_request_encode(struct buf *out, const struct kv_rescue_request *q
 	kv_members_encode(out, &q->members);
 	enc_bool(out, q->flag);
 	enc_bytes(out, q->bytes);
-	enc_u64(out, q->mark);
+	if (q->mark)
+		enc_u64(out, q->mark);
 }
 
 int kv_rescue_request_decode(struct slice in, struct kv_rescue_request *out)

@@ -50,7 +50,7 @@ struct kv_rescue_request {
 	struct kv_members members;
 	bool flag;
 	struct slice bytes;
-	uint32_t mark; /* all survivors take this one first; 0.7.0 may omit it in a LOOK */
+	uint32_t mark; /* all survivors take this one first. 0, and omitted, in the first LOOK */
 };
 void kv_rescue_request_encode(struct buf *out, const struct kv_rescue_request *q);
 int kv_rescue_request_decode(struct slice in, struct kv_rescue_request *out); /* ERR_PROTO */

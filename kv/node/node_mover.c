@@ -28,6 +28,9 @@ static enum kv_mover_wish wish(struct kv_mover *m)
 		return KV_MOVER_STOP;
 	if (copy_may_give(kv__copy(g), COPY_FOR_SHARD, 0) != 0)
 		return KV_MOVER_UNDO;
+	/* A move of 0.4.0 or older may still run, and the controller hears of this copy too late. */
+	if (kv__copy_is_unconfirmed(g) && g->node->roster.groups[g->id].members.count > 1)
+		return KV_MOVER_UNDO;
 	return move->stage == KV_SHARD_UNDOING ? KV_MOVER_UNDO : KV_MOVER_GO_ON;
 }
 

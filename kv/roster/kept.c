@@ -92,18 +92,13 @@ static uint32_t unconfirmed_member(const struct kv_survey *s, const struct kv_ro
 	return 0;
 }
 
-/* A group's level rises only when its epoch ends. A move that waited for that would never end. */
-static bool can_compare(const struct kv_survey *s, const struct kv_roster *r, uint32_t group)
+/* A group's level rises only when its epoch ends, so the move cannot wait for that. */
+bool kv_kept_predates_tallies(const struct kv_survey *s, const struct kv_roster *r, uint32_t group)
 {
-	const struct kv_members *m = members_of(r, group);
+	uint32_t leader = kv_survey_leader(s, r, group);
 
-	for (uint32_t i = 0; i < m->count; i++) {
-		const struct kv_group_report *x = kv_survey_replica(s, m->ids[i], group);
-
-		if (x && x->serving && !kv_has(x->level, KV_FEATURE_SCRUB))
-			return false;
-	}
-	return true;
+	return leader && !kv_has(kv_survey_replica(s, leader, group)->level, KV_FEATURE_TALLY_VOTES) &&
+	       drops_a_copy(s, r, group, &r->groups[group].target);
 }
 
 int kv_kept_check(const struct kv_survey *s, const struct kv_roster *r, uint32_t group,
@@ -119,9 +114,6 @@ int kv_kept_check(const struct kv_survey *s, const struct kv_roster *r, uint32_t
 	node = unconfirmed_member(s, r, group);
 	if (!node || kept || (to && !drops_a_copy(s, r, group, to)))
 		return 0;
-	if (to && !can_compare(s, r, group))
-		return msg_set(m, ERR_CONDITION,
-			       "group %u must reach the new level before it can compare tallies", group);
 	return msg_set(m, ERR_BUSY,
 		       "node %u has yet to compare its tally of group %u: see `paxfs scrub --status`",
 		       node, group);

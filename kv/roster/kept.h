@@ -18,5 +18,7 @@ uint32_t kv_kept_bars(const struct kv_survey *s, const struct kv_roster *r, uint
  * operator must decide first. ERR_BUSY: the members have yet to compare tallies. @m may be NULL. */
 int kv_kept_check(const struct kv_survey *s, const struct kv_roster *r, uint32_t group,
 		  const struct kv_members *to, struct msg *m);
+/* Would the running move of @group drop a copy in an epoch of 0.4.0 or older? */
+bool kv_kept_predates_tallies(const struct kv_survey *s, const struct kv_roster *r, uint32_t group);
 
 #endif

@@ -1,6 +1,7 @@
 /* The steward's part in moves of shards. The source's leader drives them (docs/internals/shards.md). */
 #include "base/failpoint.h"
 #include "base/u64.h"
+#include "kv/roster/kept.h"
 #include "kv/roster/plan/plan.h"
 #include "kv/roster/steward_internal.h"
 
@@ -13,7 +14,13 @@ static bool must_undo(struct kv_steward *s, const struct kv_roster *next,
 {
 	const struct kv_members *takers = &next->groups[move->target].members;
 	const uint32_t groups[] = {move->source, move->target};
+	struct msg m;
 
+	if (kv_kept_check(&s->survey, next, move->source, NULL, &m) != 0) {
+		steward__note(s, "group=%u: the move of shard %04x is undone: %s", move->source,
+			      move->from, m.text);
+		return true;
+	}
 	for (unsigned i = 0; i < 2; i++) {
 		if (next->groups[groups[i]].move != KV_MOVE_COPYING)
 			continue;

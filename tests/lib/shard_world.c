@@ -112,7 +112,7 @@ void sw_report(void)
 	for (struct kv_report *r = pw.reports + 1; r <= pw.reports + pw.roster.node_count; r++) {
 		r->shard_count = 0;
 		for (struct kv_group_report *g = r->groups; g < r->groups + r->group_count; g++) {
-			g->level = sw.disk_bytes ? KV_LEVEL : KV_LEVEL_SHARDS;
+			g->level = KV_LEVEL;
 			g->load = g->bytes = 0;
 			g->measured = true;
 			g->hot = false;

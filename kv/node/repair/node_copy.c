@@ -63,14 +63,21 @@ enum copy_action kv__copy_step(struct node_group *g, struct copy_event e)
 	return copy_step(&g->repair.copy, &e, env_mono_ns(g->node->env));
 }
 
+bool kv__copy_is_unconfirmed(const struct node_group *g)
+{
+	const struct copy *c = kv__copy(g);
+
+	return c->is.held && c->is.applied > 0 && c->is.condition == COPY_SOUND &&
+	       engine_tally_state(engine_of(g)) != TALLY_TRUSTED;
+}
+
 void kv__copy_report(const struct node_group *g, struct kv_group_report *out)
 {
 	const struct copy *c = kv__copy(g);
 
 	out->kept = copy_may_drop(c) ? dispute_first_rival(&c->dispute) : g->node->cfg.id;
 	CHECK(out->kept < NODES_MAX);
-	out->unconfirmed = c->is.held && c->is.applied > 0 && c->is.condition == COPY_SOUND &&
-			   engine_tally_state(engine_of(g)) != TALLY_TRUSTED;
+	out->unconfirmed = kv__copy_is_unconfirmed(g);
 }
 
 /* ---- the file ---- */

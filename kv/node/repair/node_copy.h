@@ -16,6 +16,7 @@ struct node_copies {
 /* With the facts of this moment. Borrowed from @g. */
 const struct copy *kv__copy(const struct node_group *g);
 enum copy_action kv__copy_step(struct node_group *g, struct copy_event e);
+bool kv__copy_is_unconfirmed(const struct node_group *g); /* no majority has confirmed its tally */
 void kv__copy_report(const struct node_group *g, struct kv_group_report *out);
 
 /* Its state is gone, discarded or proved wrong, so it takes part in no dispute. */

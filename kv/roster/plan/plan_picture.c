@@ -267,7 +267,7 @@ void plan__tally(struct plan *p)
  * they still have space. */
 static double large_bytes(const struct plan *p)
 {
-	uint32_t level = kv_survey_level(p->survey, p->roster, KV_LEVEL_ROSTER), active = 0, known = 0;
+	uint32_t active = 0, known = 0;
 	double sum = 0;
 
 	for (const struct plan_node *n = p->nodes; n < p->nodes_end; n++) {
@@ -277,7 +277,7 @@ static double large_bytes(const struct plan *p)
 		known += size > 0;
 		sum += (double)size;
 	}
-	if (known == 0 || active <= p->roster->replicas || !kv_has(level, KV_FEATURE_NEAR_STRIPES))
+	if (known == 0 || active <= p->roster->replicas)
 		return PLAN_LARGE;
 	return sum / known / LARGE_PART < PLAN_LARGE ? sum / known / LARGE_PART : PLAN_LARGE;
 }

@@ -75,13 +75,18 @@ static void only_planned_drops_wait_for_tallies(void)
 	CHECK_OK(check(TO(1, 4, 3)));
 }
 
-static void no_move_waits_for_a_group_that_cannot_compare(void)
+static void a_move_from_before_tallies_drops_no_copy(void)
 {
-	copies[2].unconfirmed = copies[1].serving = true;
-	copies[1].level = KV_LEVEL_ROSTER;
-	CHECK_ERR(check(TO(1, 4, 3)), ERR_CONDITION);
+	copies[1].serving = true;
+	survey.of[3] = NULL; /* it may have the only complete copy */
+	group.target = *TO(1, 2, 4);
+	copies[1].level = KV_LEVEL_TALLY_VOTES - 1;
+	CHECK_TRUE(kv_kept_predates_tallies(&survey, &roster, 0));
+	nodes[3].state = KV_NODE_DEAD;
+	CHECK_FALSE(kv_kept_predates_tallies(&survey, &roster, 0));
+	nodes[3].state = KV_NODE_ACTIVE;
 	copies[1].level++;
-	CHECK_ERR(check(TO(1, 4, 3)), ERR_BUSY);
+	CHECK_FALSE(kv_kept_predates_tallies(&survey, &roster, 0));
 }
 
 static void reports_tell_it_behind_any_optional_field(void)
@@ -108,7 +113,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, NULL, a_silent_kept_copy_stays_until_its_node_is_dead),
 	CHECK_TEST_WITH(setup, NULL, a_former_member_bars_only_its_own_return),
 	CHECK_TEST_WITH(setup, NULL, only_planned_drops_wait_for_tallies),
-	CHECK_TEST_WITH(setup, NULL, no_move_waits_for_a_group_that_cannot_compare),
+	CHECK_TEST_WITH(setup, NULL, a_move_from_before_tallies_drops_no_copy),
 	CHECK_TEST_WITH(setup, NULL, reports_tell_it_behind_any_optional_field),
 };
 CHECK_MAIN(tests)

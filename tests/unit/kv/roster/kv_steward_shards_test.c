@@ -9,6 +9,7 @@ static uint64_t now_ns;
 static uint32_t heir; /* of group 0, in the last order */
 static uint32_t stalled; /* the node that has applied nothing of group 0 */
 static uint32_t down;	 /* the node that sends no reports */
+static uint32_t counting; /* the node whose tally of group 1 is unconfirmed */
 static struct kv_heir heirs[NODES_MAX];
 
 static void on_poll(void *ctx, uint32_t node, bool with_roster)
@@ -52,6 +53,7 @@ static void second(void)
 		kv_report_encode(&b, &pw.reports[id]);
 		CHECK_OK(kv_report_decode(buf_slice(&b), &r));
 		r.groups[0].applied = id != stalled;
+		r.groups[1].unconfirmed = id == counting;
 		kv_steward_report(steward, &r, now_ns);
 		buf_release(&b);
 	}
@@ -79,7 +81,7 @@ static void begin_with(uint32_t nodes)
 	sw_begin(nodes, 2);
 	pw.roster.version = 9;
 	pw.roster.balance = false;
-	stalled = down = 0;
+	stalled = down = counting = 0;
 	memset(heirs, 0, sizeof(heirs));
 	begin_reign();
 }
@@ -275,6 +277,14 @@ static void a_full_member_of_the_target_undoes_it(void)
 	CHECK_INT_EQ(pw.roster.moves->stage, KV_SHARD_UNDOING);
 }
 
+static void an_unconfirmed_copy_of_the_source_undoes_it(void)
+{
+	begin_moving();
+	counting = pw.roster.groups[1].members.ids[2];
+	second();
+	CHECK_INT_EQ(pw.roster.moves->stage, KV_SHARD_UNDOING);
+}
+
 static void fall_behind(uint32_t node, uint32_t group)
 {
 	pw.reports[node].account = (struct kv_account){.known = true, .sharers = 1, .writable = PW_GIB};
@@ -351,6 +361,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_draining_leader_passes_over_a_stalled_or_slow_heir),
 	CHECK_TEST(a_repair_undoes_a_move),
 	CHECK_TEST(a_full_member_of_the_target_undoes_it),
+	CHECK_TEST(an_unconfirmed_copy_of_the_source_undoes_it),
 	CHECK_TEST(a_member_that_falls_behind_undoes_a_move),
 	CHECK_TEST(failed_moves_come_less_and_less_often),
 	CHECK_TEST(a_hold_ends_five_minutes_after_the_last_change),

@@ -6,7 +6,6 @@
 #include "base/mem.h"
 #include "base/u64.h"
 #include "kv/node/node_internal.h"
-#include "kv/session.h"
 #include "kv/site.h"
 #include "txn/machine/tsm_usage.h"
 
@@ -15,7 +14,6 @@
 #define IDLE_NS	      (10 * NS_PER_S)
 #define STAGING_BYTES	(64ull << 20) /* beside a second copy of a full volume */
 #define GRACE_QUOTA_MIN (32ull << 20) /* a smaller volume gives mounts no grace */
-#define MOUNTS_ROUNDS 8u /* between two looks at the sessions */
 
 /* ---- every node ---- */
 
@@ -53,7 +51,7 @@ void kv__quotas_take(struct kv_node *n, struct slice body)
 	if (dec_bool(&d))
 		memset(q->last, 0, sizeof(*q->last));
 	memset(q->full, 0, sizeof(q->full));
-	q->any_full = q->any_quota = false;
+	q->any_full = false;
 	while (dec_rest(&d).len > 0) {
 		uint32_t i;
 
@@ -69,7 +67,6 @@ void kv__quotas_take(struct kv_node *n, struct slice body)
 		if (v.quota.inodes && v.used.inodes >= v.quota.inodes)
 			q->full[i] |= TSM_FULL_INODES;
 		q->any_full |= q->full[i] != 0;
-		q->any_quota |= v.quota.bytes || v.quota.inodes;
 	}
 }
 
@@ -93,40 +90,6 @@ int kv__quotas_judge(void *ctx, struct slice command, uint32_t *verdict)
 static bool leads_meta(const struct kv_node *n)
 {
 	return !n->stopping && n->group_count > 0 && kv_replica_serving(n->list[0]->replica);
-}
-
-/* A mount's session has the name HOST:MOUNTPOINT. */
-static bool is_old_mount(struct slice record)
-{
-	return record.len > KV_SESSION_HEAD && record.p[record.len - 1] != '\0' &&
-	       memchr(record.p + KV_SESSION_HEAD, ':', record.len - KV_SESSION_HEAD);
-}
-
-static void find_old_mounts(struct kv_node *n, struct kv_client *c)
-{
-	struct buf first = BUF_INIT, end = BUF_INIT;
-	struct kv_old_mounts old = {0};
-	struct txn_result r;
-	struct txn_mini m;
-	int err;
-
-	kv_session_key(&first, 0);
-	kv_session_key(&end, UINT64_MAX);
-	txn_result_init(&r);
-	txn_mini_init(&m);
-	txn_scan(&m, buf_slice(&first), buf_slice(&end), TXN_SCAN_ITEMS_MAX);
-	err = txn_exec(kv_client_executor(c), &m, &r);
-	for (uint32_t i = 0; !err && i < r.reads[0].item_count && old.count < KV_OLD_MOUNTS; i++) {
-		const struct txn_item *it = &r.reads[0].items[i];
-
-		if (is_old_mount(it->value))
-			old.sessions[old.count++] = be64_get(it->key.p + it->key.len - 8);
-	}
-	n->quotas.old = old;
-	buf_release(&first);
-	buf_release(&end);
-	txn_mini_release(&m);
-	txn_result_release(&r);
 }
 
 /* @err: of the sum. A void one still brings new quotas. */
@@ -201,16 +164,12 @@ static void control_main(struct kv_node *n, struct kv_client *c)
 	d->full = n->quotas.full;
 	d->env = n->env;
 	d->fibers = loop_fibers(n->loop);
-	for (uint32_t round = 0; leads_meta(n) && era == n->gate.era; round++) {
+	while (leads_meta(n) && era == n->gate.era) {
 		uint64_t version;
 		int err = sum_and_announce(n, c, &version);
 
 		if (version && n->cfg.weigh_deleted && weigher.count == 0)
 			(void)fiber_group_start(&weigher, d->fibers, weigher_main, n);
-		if (!n->quotas.any_quota)
-			n->quotas.old.count = 0;
-		else if (round % MOUNTS_ROUNDS == 0)
-			find_old_mounts(n, c);
 		if (!err)
 			err = kv_volumes_watch(c, version, version ? KV_VOLUMES_NS : IDLE_NS);
 		if (err && err != ERR_TIMEOUT)
@@ -232,10 +191,8 @@ void kv__quotas_tend(struct kv_node *n)
 
 /* ---- what the controller shows ---- */
 
-const struct kv_volumes *kv_node_volumes(struct kv_node *n, struct kv_old_mounts *old)
+const struct kv_volumes *kv_node_volumes(struct kv_node *n)
 {
-	if (old)
-		*old = n->quotas.old;
 	return leads_meta(n) ? n->quotas.last : NULL;
 }
 
@@ -263,7 +220,7 @@ void kv__quotas_answer(struct kv_node *n, const struct kv_caller *c, struct slic
 
 void kv__quotas_metrics(struct kv_node *n, struct metrics *m)
 {
-	const struct kv_volumes *all = kv_node_volumes(n, NULL);
+	const struct kv_volumes *all = kv_node_volumes(n);
 
 	metrics_put(m, METRIC_quota_refusals, NULL, NULL, n->quotas.refusals);
 	for (uint32_t i = 0; all && i < VOLUME_IDS; i++) {

@@ -11,9 +11,8 @@ struct node_quotas {
 	struct kv_deleted *deleted; /* while the chore runs */
 	uint8_t full[VOLUME_IDS];
 	uint64_t staging_limit[VOLUME_IDS]; /* of a full volume's bytes; 0: it is not full */
-	bool any_full, any_quota;
+	bool any_full;
 	uint64_t refusals;
-	struct kv_old_mounts old;
 };
 
 void kv__quotas_tend(struct kv_node *n);

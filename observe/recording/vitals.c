@@ -110,7 +110,7 @@ json_t *vitals_volume_json(const struct kv_volume *x)
 /* Only those near a quota, and without names: the role user may see them. */
 static void put_volumes(struct vitals *v, json_t *o)
 {
-	const struct kv_volumes *all = kv_node_volumes(v->node, NULL);
+	const struct kv_volumes *all = kv_node_volumes(v->node);
 	json_t *near;
 	uint32_t count = 0;
 

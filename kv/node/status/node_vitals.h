@@ -24,13 +24,8 @@ struct kv_snap_vitals {
 };
 struct kv_snap_vitals kv_node_snap_vitals(struct kv_node *n);
 
-#define KV_OLD_MOUNTS 16u
-struct kv_old_mounts { /* the first ones that know no volumes, while a quota exists */
-	uint64_t sessions[KV_OLD_MOUNTS];
-	uint32_t count;
-};
-/* Borrowed; NULL unless the node leads meta, and the store has had a volume. @old may be NULL. */
-const struct kv_volumes *kv_node_volumes(struct kv_node *n, struct kv_old_mounts *old);
+/* Borrowed; NULL unless the node leads meta, and the store has had a volume. */
+const struct kv_volumes *kv_node_volumes(struct kv_node *n);
 /* The last sum that the controller has sent to this node. Borrowed; NULL: none yet. */
 const struct kv_volumes *kv_node_last_volumes(const struct kv_node *n);
 

@@ -16,8 +16,7 @@ struct kv_feed;
 struct kv_feed_listener { /* neither function may block */
 	/* It may be about any place, and may come twice. @key is borrowed. */
 	void (*hint)(void *ctx, enum kv_hint_kind kind, struct slice key);
-	/* Hints were lost. @is_refused: a node has no feed, so this repeats every few seconds. */
-	void (*reset)(void *ctx, bool is_refused);
+	void (*reset)(void *ctx); /* hints were lost */
 	void *ctx;
 	uint32_t volume; /* the only one whose keys it may hear of; or 0 */
 };

@@ -103,8 +103,7 @@ int kv_client_watch(struct kv_client *c, struct slice key, uint64_t version, uin
 
 /* The same for who keeps copies of what @key stands for. A write of @key by others returns once this
  * client has called again with the version that it was told, having refreshed its copies; or after
- * 100 ms. One caller for each key; a kv_client_watch of the key ends it, also one that does not wait.
- * Nodes that do not know it watch only. */
+ * 100 ms. One caller for each key; a kv_client_watch of the key ends it, also one that does not wait. */
 int kv_client_keep(struct kv_client *c, struct slice key, uint64_t version, uint64_t wait_ns,
 		   uint64_t *now);
 /* Is @key under a lease now? Then `recalled` is called before another client changes it. */
@@ -119,7 +118,6 @@ bool kv_client_leased_value(struct kv_client *c, struct slice key, uint64_t span
  * scan, a watch, a snapshot or a move only passes by. */
 typedef void kv_wanted_fn(void *ctx, uint16_t place, bool shared);
 void kv_client_on_wanted(struct kv_client *c, kv_wanted_fn *fn, void *ctx);
-int kv_client_can_claim(struct kv_client *c); /* needs a session; ERR_LEVEL below level 4 */
 /* Shows the claims in @group by place, without making them wanted. `stamp` says since when, in ns
  * of wall time. @k is borrowed for the call. */
 typedef void kv_claim_fn(void *ctx, const struct txn_claim *k, bool wanted);

@@ -148,7 +148,6 @@ int kv_watch_reply_decode(struct slice in, uint64_t *version); /* ERR_PROTO */
 /* ---- status of a node ---- */
 
 #define KV_STATUS_ACCESS      "access" /* without it, a node of 0.7.0 omits leases, door and refusals */
-#define KV_REPORT_ACCOUNT     "account" /* asks for that field, which older callers refuse */
 /* In place of the report: 0 | size of the disk | kv_account, if it has one. */
 #define KV_REPORT_SPACE	      "space"
 #define KV_STATUS_SPACE	      "space"  /* the caller needs no fresh figures of groups */

@@ -98,11 +98,10 @@ void tracker__doubt_inode(struct fs_tracker *t, struct picture_inode *n)
 	fiber_cond_broadcast(&t->work);
 }
 
-static void on_reset(void *tracker, bool is_refused)
+static void on_reset(void *tracker)
 {
 	struct fs_tracker *t = tracker;
 
-	(void)is_refused;
 	t->is_stale = true;
 	fiber_cond_broadcast(&t->work);
 }

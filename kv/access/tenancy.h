@@ -7,10 +7,6 @@
 #define KV_TENANCY_VOLUMES 8u
 #define KV_TENANCY_SIZE	   255u /* of all paths, with a byte behind each */
 
-#define KV_ADVICE_WRITERS                                                                          \
-	"a confined mount may write only in a store that refuses older clients: run `paxfs "       \
-	"upgrade --file-system`, or give --read-only"
-
 struct kv_tenancy { /* zeros: the whole store */
 	uint32_t count;
 	bool writes;			    /* else it only reads */

@@ -68,7 +68,7 @@ static void restart(const struct poller *p)
 static void reset(const struct poller *p)
 {
 	if (p->is_read && !p->feed->closing)
-		p->feed->listener.reset(p->feed->listener.ctx, false);
+		p->feed->listener.reset(p->feed->listener.ctx);
 }
 
 /* ---- polls ---- */

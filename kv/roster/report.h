@@ -62,7 +62,6 @@ struct kv_shard_report { /* from the leader of its group; all figures are estima
 };
 
 #define KV_REPORT_WHOLE "whole" /* without this body, a node of 0.7.0 omits account and machine */
-#define KV_REPORT_ACCOUNT_LEVEL 4u
 
 struct kv_report {
 	uint32_t level; /* the highest that its program speaks */

@@ -61,7 +61,6 @@ struct kv_crowd { /* one machine or label has the majority of a group with sever
 	enum kv_domain domain;
 	struct slice name;  /* borrowed from roster or survey */
 	bool avoidable;	    /* another node can take one of these copies, and that is better */
-	bool needs_upgrade; /* it stays while a node runs a program that knows no machines */
 };
 /* Calls @fn for each, by domain and then by group. */
 void kv_plan_find_crowds(const struct kv_roster *r, const struct kv_survey *s,

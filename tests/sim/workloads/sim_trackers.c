@@ -246,13 +246,13 @@ static void save(void *ctx, struct slice records, bool replaces)
 	buf_must(&p->saved);
 }
 
-static void (*tracker_reset)(void *ctx, bool is_refused);
+static void (*tracker_reset)(void *ctx);
 
-static void count_reset(void *ctx, bool is_refused)
+static void count_reset(void *ctx)
 {
 	sim_trace("the feed is reset");
 	sim_fault_note(SIM_FAULT_FEED_RESET);
-	tracker_reset(ctx, is_refused);
+	tracker_reset(ctx);
 }
 
 SIM_WRAP(struct kv_feed *, kv_feed_open, (struct kv_client *c, const struct kv_feed_listener *l))

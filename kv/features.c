@@ -3,14 +3,11 @@
 
 #include "base/check.h"
 
-#define ADVERTISED_MAX 4u /* in one message */
-
-#define X(name, level, source, text, advertised) {text, level, KV_BY_##source, advertised},
+#define X(name, level, source, text) {text, level, KV_BY_##source},
 static const struct feature {
 	const char *text;
 	uint32_t level;
 	enum kv_level_source source;
-	bool advertised;
 } features[] = {KV_FEATURES(X)};
 #undef X
 
@@ -33,27 +30,9 @@ enum kv_level_source kv_feature_source(enum kv_feature f)
 
 int kv_feature_refuse(enum kv_feature f, int err, struct msg *m)
 {
+	if (find(f)->level <= KV_LEVEL_FLOOR)
+		return msg_set(m, err, "%s needs level %u, which some group lacks: see `paxfs upgrade`",
+			       find(f)->text, find(f)->level);
 	return msg_set(m, err, "%s needs level %u: upgrade all nodes, then run `paxfs upgrade --finish`",
 		       find(f)->text, find(f)->level);
-}
-
-uint32_t kv_level_to_finish(uint32_t level)
-{
-	return level > KV_LEVEL_FINISHED ? KV_LEVEL : KV_LEVEL_FINISHED;
-}
-
-const char *kv_features_above(uint32_t level, struct msg *m)
-{
-	const char *texts[ADVERTISED_MAX];
-	uint32_t count = 0;
-
-	for (uint32_t f = 0; f < KV_FEATURE_COUNT && count < ADVERTISED_MAX; f++)
-		if (features[f].advertised && features[f].level > level &&
-		    features[f].level <= kv_level_to_finish(level))
-			texts[count++] = features[f].text;
-	CHECK(count > 0);
-	m->text[0] = '\0';
-	for (uint32_t i = 0; i < count; i++)
-		msg_add(m, "%s%s", i == 0 ? "" : i + 1 < count ? ", " : " and ", texts[i]);
-	return m->text;
 }

@@ -238,7 +238,7 @@ static void story(struct kvf *k)
 	struct fs_backend b;
 
 	CHECK_OK(kvf_init(k, 1, 3));
-	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_WRITERS}));
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_FLOOR}));
 	CHECK_OK(kvf_shut(k));
 	for (uint32_t g = 0; g < 2; g++) {
 		CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_LEAD, .group = g, .node = 3}));

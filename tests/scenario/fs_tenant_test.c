@@ -210,7 +210,7 @@ static void story(struct kvf *k)
 	struct fs_backend b;
 
 	CHECK_OK(kvf_init(k, 1, 3));
-	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_TENANTS}));
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_FLOOR}));
 	CHECK_OK(kvf_shut(k));
 	for (uint32_t g = 0; g < 2; g++) {
 		CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_LEAD, .group = g, .node = 3}));
@@ -223,8 +223,6 @@ static void story(struct kvf *k)
 	pass.key = guest.key;
 	pass.tenancy.writes = true;
 	CHECK_OK(kv_tenancy_add(&pass.tenancy, NUMBER(2), slice_str("/volume")));
-	CHECK_ERR(kvf_access(k, KV_ACCESS_GRANT, &pass), ERR_CONDITION);
-	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_WRITERS}));
 	CHECK_OK(kvf_access(k, KV_ACCESS_GRANT, &pass));
 	CHECK_OK(kv_transport_net_new(k->loop, &guest.transport));
 	kv_transport_net_guard(guest.transport, &guest.guard);

@@ -117,7 +117,7 @@ static void begin(uint32_t alone)
 	f.stays_open = true;
 	kv_transport_net_fail_fast(f.transport);
 	CHECK_OK(kvf_init(&f, 1, 3));
-	steer((struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_FINISHED});
+	steer((struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_FLOOR});
 	steer((struct kv_steer){.op = KV_STEER_BALANCE});
 	key = kvf_key(&f, 1, "k", bytes);
 	put("old");

@@ -105,7 +105,7 @@ static bool all_trust(void)
 
 void sim_counts_await(void)
 {
-	if (sim_draws(SIM_GEN_PATCHES) && sim_level_in_force() >= KV_LEVEL_TALLIES && !all_trust() &&
+	if (sim_draws(SIM_GEN_PATCHES) && sim_level_in_force() >= KV_LEVEL_TALLY_VOTES && !all_trust() &&
 	    !sim_run_until(all_trust, TRUST_MAX_NS))
 		sim_violation("a sound replica has no trusted tally");
 }
@@ -115,7 +115,7 @@ static void judge(const struct sim_node *n, struct engine_group *g)
 	struct engine_count *c = NULL;
 	uint64_t read = 0;
 
-	if (n->kv->dir.level < KV_LEVEL_TALLIES)
+	if (n->kv->dir.level < KV_LEVEL_TALLY_VOTES)
 		sim_violation("group %u has a tally in a directory that older programs open",
 			      g->id);
 	if (engine_count_new(g, &c) == 0 && engine_count_step(c, UINT64_MAX, &read) == 0)

@@ -700,7 +700,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		cluster.segment_bytes *= 2;
 	hsim_interval_ns = draw_handovers(seed, kind, o);
 	if (stays_a_level_behind(seed, kind))
-		cluster.level = KV_LEVEL_FINISHED - 1;
+		cluster.level = KV_LEVEL_HISTORIES;
 	if (o->patches)
 		favour_patches(&cluster);
 	if (!safety)

@@ -174,7 +174,7 @@ static void a_mend_is_noted_and_checked_again(void)
 
 static void a_dispute_outlasts_new_members(void)
 {
-	status.level = KV_LEVEL_TALLIES;
+	status.level = KV_LEVEL_TALLY_VOTES;
 	nodes[2].diverged = 100;
 	nodes[3].down = true;
 	scrub();
@@ -240,7 +240,7 @@ static void short_replicas_outvote_nobody(void)
 
 static void short_replicas_outvote_nobody_while_they_recount(void)
 {
-	status.level = KV_LEVEL_TALLIES;
+	status.level = KV_LEVEL_TALLY_VOTES;
 	nodes[1].tally = nodes[2].tally = 0;
 	nodes[1].lost = nodes[2].lost = 100;
 	scrub();
@@ -271,7 +271,7 @@ static void more_records_prove_nothing(void)
 
 static void a_kept_copy_and_its_clone_outvote_nobody(void)
 {
-	status.level = KV_LEVEL_TALLIES;
+	status.level = KV_LEVEL_TALLY_VOTES;
 	nodes[3] = (struct model){.tally = 8, .records = RECORDS, .untrusted = true};
 	scrub();
 	nodes[1].successor = 4; /* with a copy from node 2 */

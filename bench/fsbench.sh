@@ -210,7 +210,7 @@ part_bulk() {
 	tar -cf "$tmp/bulk.tar" -C "$tmp/bulk" .
 	bulk_commands "$1/plain" ""
 	echo "two_files $(median_ms "${two[@]}")"
-	is_paxfs "$1" && "$PAXFS" txn --help >/dev/null 2>&1 || return 0 # older versions lack it
+	is_paxfs "$1" || return 0
 	txn=("$PAXFS" txn --mount "$(findmnt -no TARGET -T "$1")" --)
 	bulk_commands "$1/txn" _txn "${txn[@]}"
 	echo "two_files_txn $(median_ms "${txn[@]}" "${two[@]}")"

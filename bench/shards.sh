@@ -107,22 +107,13 @@ moves_table() {
 	moves_row "to a third group, p99" third
 }
 
-moves_upgraded_store() { # a new store of this version may refuse older mounts
-	local -x PAXFS_KEY_DIR=$PEER_WORK/keys
-
-	PAXFS=$OTHER_PAXFS shards_up
-	PAXFS=$OTHER_PAXFS shards_px local down --data "$PEER_WORK/data" >/dev/null
-	shards_px local up --data "$PEER_WORK/data" >/dev/null
-	shards_px upgrade --finish >/dev/null
-}
-
 section_moves() {
 	local mnt dir other shard group
 
 	head_line "moves: a shard of 4 MiB moves $MOVES times, under writers of 4 KiB with fdatasync"
 	prepare_mounts || return
 	need_helper rewrite
-	if [ -n "$OTHER_PAXFS" ]; then moves_upgraded_store; else shards_up; fi
+	shards_up
 	mnt=$PEER_WORK/mnt
 	dir=$(shards_directory 1) && shard=$(shards_id "$mnt/$dir") || exit 1
 	head -c 4M /dev/urandom >"$mnt/$dir/data"

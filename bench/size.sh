@@ -32,7 +32,7 @@ size_fill() { # a row for each GiB shows whether the cost grows with the store
 
 size_read_kib() { size_sample | awk '$3 == "read" { s += $4 } $3 == "received" { s -= $4 } END { printf "%.0f\n", s / 1024 }'; }
 
-# Compactions would count for the next step. And the store of an older program gives no patch before it has tallies.
+# Compactions would count for the next step.
 size_settle() {
 	local before
 

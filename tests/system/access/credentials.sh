@@ -103,20 +103,12 @@ test_released_commands_keep_the_dates() {
 	[ "$(field dated expires_at)" = "$date" ]
 	on old "$LEVEL4" access use <"$T/dated"
 }
-test_dates_need_level_5() {
-	PAXFS_ENDPOINTS=$(at 4)
-	PAXFS=$LEVEL4 serve 4 --id 1
-	"$LEVEL4" create -e "$(at 4)" --groups 1
-	exits 1 'needs level 5' px access grant mount early --expires 1h
-	end n4
-	serve 4
-	px access grant mount early >/dev/null
-	[ "$(field early offered_at)" = null ]
-	px upgrade --finish
-	until_true 20 holds access '.passes[-1] | .offered_at and (.expires_at | not)'
-}
 test_health_notes_a_token_of_yesterday() {
 	PAXFS_ENDPOINTS=$(at 4)
+	serve 4 --id 1
+	px create -e "$(at 4)" --groups 1
+	px access grant mount early >/dev/null
+	holds access '.passes[-1] | .offered_at and (.expires_at | not)'
 	holds health 'all(.notes[]; contains("token") | not)'
 	end n4
 	ln -s 86500 "$T/clock"

@@ -194,17 +194,4 @@ test_the_manual() {
 	[ "$(cat "$MNT/sites/blog/file")" = one ]
 }
 
-test_a_store_with_released_clients_takes_no_writer() {
-	[ -x "$LEVEL6" ] || { skip "needs make releases" && return; }
-	clear_away
-	rm "$T"/*.key "$PAXFS_KEY_DIR"/*.pin
-	for_releases found_store
-	exits 1 'refuses older clients' grant shop
-	follow 'paxfs upgrade' "s|^paxfs|$PAXFS|"
-	grant shop
-	mount_as shop
-	touch "$MNT2/file"
-	"$LEVEL6" access ls | grep '^shop  *user'
-	no_refusals
-}
 run_tests

@@ -146,11 +146,6 @@ test_commands_do_not_get_out() {
 	as shop px status
 }
 
-test_a_released_admin_sees_a_user() {
-	[ -x "$LEVEL6" ] || { skip "needs make releases" && return; }
-	"$LEVEL6" access ls | grep '^shop  *user'
-}
-
 test_a_deleted_volume_needs_a_new_grant() {
 	unmount_quietly "$MNT2"
 	px volume rm --recursive /docs

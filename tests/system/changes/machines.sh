@@ -24,6 +24,7 @@ test_names() {
 	join 4 --machine b
 	join 5 --machine c
 	holds nodes '[.nodes[].machine] == ["127.0.0.1", "127.0.0.1", "127.0.0.1", "b", "c"]'
+	soon holds nodes 'all(.nodes[]; .disk_writable_bytes > 0)'
 	soon holds groups 'all(.groups[]; .members[1:] == [4, 5])'
 	soon holds health '.status == "ok" and .notes == []'
 	exits 2 'one --machine' px node --machine 'two words'
@@ -46,31 +47,5 @@ test_a_server_with_two_nodes_fails() {
 		px put "dir$n/key" again
 	done
 	clear_away
-}
-test_programs_of_level_4_read_names_and_space() {
-	need_releases
-	PAXFS=$LEVEL4 found 3 1
-	px groups members 0 1,2,3 # the controller stays an old node
-	join 4 --machine b
-	join 5 --machine c
-	for program in "$PAXFS" "$LEVEL4"; do
-		PAXFS=$program holds nodes '[.nodes[3:][].machine] == ["b", "c"] and all(.nodes[]; .disk_writable_bytes > 0)'
-	done
-	holds nodes '[.nodes[].level > 4] == [false, false, false, true, true]'
-	soon holds groups '.groups[0].members == [1, 2, 3] and .groups[1].members[1:] == [4, 5]'
-	clear_away
-}
-test_beside_a_release() {
-	need_releases
-	PAXFS=$LEVEL3 serve 1 --id 1
-	serve 2 --id 2 --machine b
-	serve 3 --id 3 --machine c
-	echo "$(at 1),$(at 2),$(at 3)" >"$T/data/endpoints"
-	endpoints
-	store_create --groups 1
-	px groups lead 0 1
-	px groups lead 1 3
-	holds nodes '[.nodes[].machine] == ["127.0.0.1", "b", "c"]'
-	PAXFS=$LEVEL3 holds nodes 'all(.nodes[]; .up)'
 }
 run_tests

@@ -7,13 +7,12 @@ CLEANUP=fault_cleanup
 scrub_is() { { px scrub --status -o json || true; } | jq -en "input | $1"; } # scrub_is JQ_CONDITION
 MISSED='any(.findings[]; .group == 1 and .node == 3 and .fault == "unchecked")'
 
-begin() {
+test_start() {
 	found 3 1
 	head -c 16M /dev/urandom >"$T/large"
 	px put large -f "$T/large"
 	node_kill 3 TERM
 }
-test_start() { for_releases begin; }
 test_the_next_scrub_hides_no_finding() {
 	local waiter rc=0
 	endpoints
@@ -28,7 +27,7 @@ test_the_next_scrub_hides_no_finding() {
 	px scrub
 	exits 1 'group 1: the copy on node 3 was not checked \(last scrub\)' px scrub --status
 	scrub_is ".running and $MISSED and all(.findings[]; .last_scrub)"
-	PAXFS=$LEVEL5 scrub_is '.groups[1].state == "running"'
+	scrub_is '.groups[1].state == "running"'
 	kill -CONT $waiter
 	until_true 60 test -s "$T/waited"
 	wait $waiter || rc=$?
@@ -44,14 +43,5 @@ test_a_group_is_added() {
 	soon all_serving
 	soon px groups lead 2 3 # the controller polls a silent node only once a second
 	exits 0 'group 2 has the leader 3' px groups lead 2 3
-}
-test_level_5_still_counts_an_unchecked_copy() {
-	clear_away
-	PAXFS=$LEVEL5 begin
-	exits 1 'node 3 was not checked' px scrub --wait
-	serve 3 --scrub-rate 64K
-	soon all_serving
-	px scrub
-	exits 1 'still runs?;.* not checked' px scrub --status
 }
 run_tests

@@ -12,16 +12,16 @@ is_kept() { holds health 'any(.findings[]; .trouble == "kept-copy" and .node == 
 none_is_kept() { holds health 'all(.findings[]; .trouble != "kept-copy")'; }
 members_are() { holds groups ".groups[$1] | .members == [$2] and .move == \"steady\""; }
 is_whole() { soon px groups lead 1 "$1" && [ "$(px get key)" = value ]; } # is_whole NODE
-outvote() { # outvote [BINARY]: of the store, and of the nodes 1 and 2
+outvote() {
 	clear_away
-	PAXFS=${1:-$PAXFS} found 3 1
+	found 3 1
 	px balance --off
 	px put key value
 	soon tallies_are_confirmed
 	soon px scrub --wait # all copies have the key
 	for n in 1 2 3; do node_kill $n TERM; done
 	for n in 1 2; do "$PROG/diverge" "$T/data/n$n" 1 old; done
-	for n in 1 2; do PAXFS=${1:-$PAXFS} serve $n; done
+	for n in 1 2; do serve $n; done
 	soon px groups lead 1 1
 	serve 3
 	soon px scrub
@@ -136,26 +136,5 @@ test_both_choices_of_the_manual() {
 		soon none_is_kept
 	done
 	is_whole 1
-}
-test_a_leader_of_the_last_release_does_not_replace_it() {
-	outvote "$LEVEL5"
-	soon logs 1 'node 3 differs from the majority; it stops'
-	is_whole 3
-	never_logs 3 'this replica is damaged'
-	node_kill 3 TERM
-	PAXFS=$LEVEL5 serve 3 # the way back
-	soon all_serving
-}
-test_a_controller_of_the_last_release_does_not_move_it() {
-	endpoints
-	node_kill 2 TERM
-	serve 2
-	PAXFS=$LEVEL5 join 4
-	soon px groups lead 0 1
-	soon px groups lead 1 2
-	px groups members 1 1,2,4 &
-	soon logs 2 'node 3 differs, and does not move'
-	kill $!
-	never_logs 3 'is deleted'
 }
 run_tests

@@ -140,20 +140,4 @@ test_a_rescue_keeps_the_last_copy() {
 	soon intact
 	exits 1 'has a damaged copy of group 1' px nodes
 }
-test_older_nodes_give_a_whole_copy() {
-	need_releases
-	clear_away
-	PAXFS=$LEVEL4 found 3 1
-	head -c 800K /dev/urandom >"$T/value"
-	for i in $(seq $KEYS); do px put "f$i" -f "$T/value"; done
-	"$PROG/replicasame" "$EP" 60
-	stop 3
-	flip_data 3 "$T/value" 400000
-	serve 3
-	soon reads_all 3 'this replica is repaired$'
-	[ -e "$T/data/n3/bad-keys" ]
-	stop 3
-	PAXFS=$LEVEL4 serve 3
-	settled
-}
 run_tests

@@ -1,6 +1,6 @@
 #!/bin/bash
-# The block files of nodes on ext4 and XFS: data is written once, its space is used again, a damaged block in the log
-# costs no acknowledged write, and a store gets block files only with its upgrade.
+# The block files of nodes on ext4 and XFS: data is written once, its space is used again, and a damaged block in the
+# log costs no acknowledged write.
 # shellcheck source=tests/system/lib/space_lib.sh
 . "$(dirname "$0")/../lib/space_lib.sh"
 # shellcheck source=tests/system/lib/page_lib.sh
@@ -380,24 +380,6 @@ test_a_start_on_a_full_disk_takes_the_free_blocks() {
 	take_disk 1
 	serve 1
 	soon test ! -e "$T/data/n1/blocks/1"
-	nothing_lost
-}
-test_the_way_back_stays_open_until_the_upgrade_is_finished() {
-	need_releases
-	PAXFS=$LEVEL3 new_store 1 ext4:1000
-	watch_node 1
-	put "$MNT" d0/before 4
-	[ ! -e "$T/data/n1/blocks" ]
-	node_kill 1
-	PAXFS=$LEVEL3 serve 1
-	nothing_lost
-	watch_node 1
-	px upgrade --finish
-	put "$MNT" d0/after 8
-	at_least kept 4
-	node_kill 1
-	exits 1 'needs a newer paxfs' timeout 20 "$LEVEL3" node --data "$T/data/n1" --listen "$(at 1)"
-	serve 1
 	nothing_lost
 }
 run_tests

@@ -223,24 +223,4 @@ test_a_mount_of_another_user() {
 	hears 'DELETE ./file'
 }
 
-test_released_nodes_are_compared() {
-	[ -x "$LEVEL6" ] || die "$LEVEL6 is missing: run make releases"
-	end_helpers
-	unmount_quietly "$MNT2"
-	"$PAXFS" local down --data "$T/data"
-	rm -r "$T/data"
-	"$LEVEL6" local up --data "$T/data" --mount "$MNT" --nodes 3 --groups 2
-	new_tree
-	listen events "$S"
-	catch_up
-	[ "$(grep -c 'a node runs paxfs 0.6 or older' "$LOG")" = 1 ]
-	# The released mount goes on beside the new nodes.
-	for node in 1 2 3; do
-		kill_node $node
-		restart_nodes
-	done
-	echo one >"$W/file"
-	hears 'CREATE ./file' 'MODIFY ./file'
-}
-
 run_tests

@@ -89,20 +89,6 @@ test_later_stripes_stay_in_one_group() {
 	is_whole "$MNT/image"
 	px fsck
 }
-test_a_new_store_refuses_the_release() {
-	endpoints
-	need_releases
-	mkdir -p "$MNT2"
-	exits 1 "$TOO_NEW" "$LEVEL6" mount "$EP" "$MNT2"
-	if mountpoint -q "$MNT2"; then die "it is mounted all the same"; fi
-	exits 1 "$TOO_NEW" "$LEVEL6" ls
-	exits 1 "$TOO_NEW" "$LEVEL6" put key value
-	exits 1 'no such' px get key
-	exits 1 'another +protocol +version' "$LEVEL6" backup "$T/refused.tar"
-	exits 8 'another +protocol +version' "$LEVEL6" fsck --repair
-	"$LEVEL6" status
-	px fsck
-}
 # The directories of a tree lie within 64 places of each other. The near stripes must lie elsewhere.
 test_later_stripes_end_no_claim() {
 	local i dir wanted dirs=(work{1..8})
@@ -129,16 +115,6 @@ test_later_stripes_end_no_claim() {
 
 # ---- the step from version 2 ----
 
-names() { # names JQ_CONDITION: of the older clients
-	{ px upgrade --file-system --check -o json || true; } |
-		jq -en "input | (.ready | not) and (.older_clients | $1)"
-}
-names_only_mnt3() { names 'length == 1 and (.[0] | .session and (.name | endswith("/mnt3")))'; }
-changes_nothing() { # changes_nothing PATTERN
-	exits 1 "$1" px upgrade --file-system --check
-	exits 1 "$1" px upgrade --file-system -t 2
-	version_is 7 2
-}
 test_finish_keeps_a_released_mount_working() {
 	local n
 	need_releases
@@ -160,54 +136,6 @@ test_finish_keeps_a_released_mount_working() {
 	write_stripes "$MNT3/later"
 	is_whole {"$MNT","$MNT3"}/{old,before,later}
 }
-test_a_released_mount_is_named() {
-	endpoints
-	soon names_only_mnt3
-	changes_nothing "mnt3 .session [0-9]+. runs paxfs 0.6 or older.*1 client may be too old"
-	freeze "$(pid_of mnt3)"
-	trap 'kill -CONT "$(pid_of mnt3)"' EXIT
-	changes_nothing 'mnt3 .session [0-9]+. (runs paxfs 0.6|has not shown)'
-	kill -CONT "$(pid_of mnt3)"
-	is_whole "$MNT3/old"
-}
-test_a_released_command_is_named() {
-	endpoints
-	px mount --upgrade "$MNT3"
-	soon px upgrade --file-system --check
-	"$LEVEL6" watch old </dev/null >"$T/watch.out" 2>&1 3>&- &
-	remember watch $!
-	soon names 'length == 1 and .[0].session == null'
-	changes_nothing 'a program at 127.0.0.1 runs paxfs 0.6 or older'
-	kill "$(pid_of watch)"
-	rm "$T/pid.watch"
-	soon px upgrade --file-system --check
-	version_is 7 2
-	"$LEVEL6" mount --upgrade "$MNT3"
-}
-has_no_session() { holds clients "all(.[]; .name | endswith(\"/$1\") | not)"; }
-# The released mount at $MNT2 is frozen until its session has ended. It wakes in the next case.
-test_the_step_waits_for_the_last_released_mount() {
-	local n step
-	endpoints
-	mount_at mnt2 "$LEVEL6" session_timeout=5,timeout=5
-	is_whole "$MNT2/old"
-	freeze "$(pid_of mnt2)"
-	soon has_no_session mnt2
-	for n in 1 2 3; do # so that its connections end, too
-		node_kill $n TERM
-		serve $n
-		soon all_serving
-	done
-	soon names_only_mnt3
-	: >"$T/step.out"
-	px upgrade --file-system -t 60 >"$T/step.out" 2>&1 3>&- &
-	step=$!
-	until_true 30 grep 'mnt3 .* runs paxfs 0.6' "$T/step.out"
-	version_is 7 2
-	px mount --upgrade "$MNT3"
-	wait $step || die "$(cat "$T/step.out")"
-	version_is 8 3
-}
 # A mount first uses up the numbers that it has reserved.
 has_near_files() { # has_near_files MOUNT
 	local dir
@@ -223,30 +151,6 @@ test_running_mounts_write_near_files() {
 	[ "$(stat -c %i "$MNT/near.mnt")" -lt 1000000 ]
 	lies_far "$MNT/old"
 	unmount mnt3
-}
-fails() { # fails COMMAND...: with an error, and without output
-	local rc=0
-	timeout -s KILL 60 "$@" >"$T/out" || rc=$?
-	[[ $rc != 0 && $rc != 137 && ! -s $T/out ]] || die "$*: status $rc, $(wc -c <"$T/out") bytes"
-}
-test_a_released_mount_wakes_to_errors() {
-	local before file
-	endpoints
-	before=$(stat -c '%n %s %y' "$MNT" "$MNT"/*)
-	kill -CONT "$(pid_of mnt2)"
-	for file in near.mnt old; do
-		fails dd if="$MNT2/$file" bs=64K skip=1024 count=1 iflag=direct status=none
-	done
-	fails dd if=/dev/zero of="$MNT2/near.mnt" bs=64K seek=1024 count=1 conv=notrunc,fsync status=none
-	fails rm "$MNT2/old"
-	fails mkdir "$MNT2/late"
-	grep 'refused the client at .* paxfs 0.6 or older' "$T"/data/n?.log
-	[ "$(stat -c '%n %s %y' "$MNT" "$MNT"/*)" = "$before" ]
-	is_whole "$MNT"/{old,near.mnt}
-	signal_now KILL "$(pid_of mnt2)"
-	umount -l "$MNT2"
-	exits 1 "$TOO_NEW" "$LEVEL6" mount "$EP" "$MNT2"
-	px fsck
 }
 test_a_rescue_keeps_version_3() {
 	endpoints

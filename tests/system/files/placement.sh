@@ -101,17 +101,6 @@ test_released_mounts_read_change_and_delete() {
 	px fsck --repair
 	all_whole "$MNT"/photos/*
 }
-test_released_nodes_serve_and_refuse_nothing() {
-	clear_away
-	PAXFS=$LEVEL5 found 1 16
-	faulty_mount
-	mkdir "$MNT/small"
-	touch_many "$MNT/small" 300 # so the mount asks for the weight
-	share_a_group "$MNT"/small/29?
-	upload "$MNT/photos" 6
-	spans_groups 3 "$MNT"/photos/*
-	if grep -E 'refused |malformed' "$T/data/n1.log"; then die "the node did not understand the mount"; fi
-}
 test_mget_and_mput_reach_all_files_of_a_directory() {
 	clear_away
 	found 1 64

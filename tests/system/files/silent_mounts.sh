@@ -224,14 +224,4 @@ test_default_mounts_keep_their_locks() {
 	done
 }
 
-test_released_nodes_refuse_only_the_deferral() {
-	PAXFS=$LEVEL5 begin 1000
-	mount_as holder cache=strict
-	hold "$D/lock" lock
-	until_true 20 grep refused "$T/data/n1.log"
-	pass_seconds 2 # the client repeats a refused request
-	touch "$D/later"
-	exits 1 'failed to get lock' flock --verbose -n "$MNT2/holder/lock" true
-	lives holder
-}
 run_tests

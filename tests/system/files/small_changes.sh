@@ -73,15 +73,6 @@ test_another_base_gives_whole_files() {
 	restores "$MNT/.paxfs/snapshots/earlier/vm/image" plain later earlier
 }
 
-test_a_release_refuses_blocks() {
-	endpoints
-	exits 1 'needs a newer paxfs' "$LEVEL5" restore "$T"/{full,one} --into refused
-	exits 1 'needs a newer paxfs' "$LEVEL5" restore "$T"/{full,one} --into refused --skip-damaged
-	exits 1 'needs a newer paxfs' "$LEVEL5" backup --path vm "$T/refused" --base "$T/one"
-	[ ! -e "$MNT/refused" ]
-	"$LEVEL5" backup --verify "$T/plain"
-}
-
 change_at_random() { # many calls fail
 	local names dirs from to
 	mapfile -t names < <(find "$MNT/r" -mindepth 1 | sort)

@@ -139,15 +139,6 @@ test_a_volume() {
 	grep -x ' *8' "$MNT/teams/v/size"
 }
 
-test_a_released_restore_spares_the_store() {
-	local old=$RELEASES_DIR/564c833a/paxfs
-	mount_anew subdir=teams
-	touch "$MNT/newer"
-	exits 2 'no mount of paxfs' contained "$old" snapshot restore early . --yes
-	exits 1 "${BOX#/}" contained "$old" snapshot restore early "$BOX" --yes -e "$(store_endpoints)"
-	rm "$MNT/newer"
-}
-
 test_a_comma_in_the_path() {
 	mkdir -p "$MNT/Smith, Ann,ro,/inner" "$T/sbin"
 	exits 2 'a path with a comma needs quotes' mount_anew 'subdir=/Smith, Ann'

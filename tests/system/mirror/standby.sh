@@ -2,7 +2,6 @@
 # What a standby shows and refuses, and what a mirror may do to its source.
 # shellcheck source=tests/system/lib/mirror_lib.sh
 . "$(dirname "$0")/../lib/mirror_lib.sh"
-RELEASED=$RELEASES_DIR/716af911/paxfs
 OTHER=$T/other
 
 refuses() { # refuses PATTERN COMMAND...
@@ -63,20 +62,6 @@ test_a_new_group_refuses_too() {
 	refuses standby at b get file
 	echo moved >"$A/file"
 	step
-	standby_equals_source
-}
-test_released_programs_change_nothing() {
-	local base latest
-	[ -x "$RELEASED" ] || { skip 'no released program' && return; }
-	base=$(bases) latest=$(latest_step b)
-	PAXFS=$RELEASED refuses read-only at b put key value
-	PAXFS=$RELEASED refuses read-only at b mount "$(endpoints_of b)" "$OTHER"
-	PAXFS=$RELEASED refuses read-only at b init -e "$(endpoints_of b)"
-	PAXFS=$RELEASED refuses read-only at b fsck --repair
-	PAXFS=$RELEASED refuses read-only at b backup "$T/torn.tar"
-	PAXFS=$RELEASED at b snapshot rm "$latest"
-	PAXFS=$RELEASED at a snapshot rm "$base"
-	[ "$(bases)" = "$base" ]
 	standby_equals_source
 }
 test_a_mount_outlives_an_upgrade_and_a_crash() {
@@ -160,7 +145,6 @@ test_the_role_makes_backups_and_changes_no_file() {
 	at a access close --yes
 	at a access grant mirror nightly --make-key "$T/mirror.key"
 	at a access ls | grep -E '^nightly +mirror +valid'
-	[ ! -x "$RELEASED" ] || PAXFS=$RELEASED at a access ls | grep nightly
 	as_mirror backup "$T/nightly.tar" 2>"$T/warnings"
 	if grep -E 'warning|later' "$T/warnings"; then die 'the backup has warned'; fi
 	tar -xOf "$T/nightly.tar" --wildcards '*file' | cmp - "$A/file"

@@ -97,28 +97,5 @@ test_an_earlier_step_needs_only_its_own_space() {
 	until_true 30 at b mirror promote --force --yes --at "$good"
 	has_the_whole_step
 }
-test_level_6_asks_for_the_upgrade() {
-	PAXFS=$LEVEL6 tight_sites tmpfs
-	overwrite_until_full
-	refuses 1 'needs up to [0-9]* MiB.*upgrade --finish.*stays a standby' force # from nodes of 0.6.0
-	site_down b
-	site_up b
-	refuses 1 'needs up to [0-9]* MiB.*upgrade --finish.*stays a standby' force
-	{ at b health; at b snapshot rm "$(latest_step)"; } >>"$T/refusal" 2>&1 || true
-	if grep -E 'snapshot rm|remove|--force' "$T/refusal"; then die 'a message leads to the last whole step'; fi
-	tree_of "$B/latest" | diff "$T/tree" -
-	at b upgrade --finish -t 60
-	force
-	has_the_whole_step
-}
-test_level_6_copies_if_it_has_the_space() {
-	PAXFS=$LEVEL6 tight_sites tmpfs
-	site_down b
-	site_up b
-	overwrite_until_full
-	leave_free 400 "$T/b"
-	until_true 60 force
-	has_the_whole_step
-}
 
 run_tests

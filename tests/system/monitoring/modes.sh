@@ -1,5 +1,5 @@
 #!/bin/bash
-# `paxfs clients` shows each mount's mode, also beside the programs of 0.5.0.
+# `paxfs clients` shows each mount's mode.
 # shellcheck source=tests/system/lib/space_lib.sh
 . "$(dirname "$0")/../lib/space_lib.sh"
 
@@ -37,29 +37,6 @@ test_a_remount_counts_but_no_bind_mount() {
 	"$T/mount.paxfs" "$EP" "$MNT2" -o remount,rw
 	soon has_mode rw,cache=close
 	umount "$MNT"
-	unmount
-}
-
-test_a_released_mount_and_command() {
-	endpoints
-	need_releases
-	PAXFS=$LEVEL5 another_mount cache=close
-	soon reports '.version == "0.5.0" and .cache == null and .read_only == null'
-	has_mode -
-	unmount
-	another_mount cache=close
-	PAXFS=$LEVEL5 soon reports '.version != null'
-	PAXFS=$LEVEL5 px slow "$MNT2"
-	unmount
-}
-
-test_a_released_node() {
-	need_releases
-	node_kill 1
-	rm -r "$T/data"
-	PAXFS=$LEVEL5 found 1 1
-	another_mount cache=close
-	soon has_mode -
 	unmount
 }
 

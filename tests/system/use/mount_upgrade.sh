@@ -135,9 +135,6 @@ test_a_few() { upgrades_under_work few cache=fsync 3; }
 test_default() { upgrades_under_work default rw; }
 test_cache_close() { upgrades_under_work close cache=close; }
 test_cache_fsync() { upgrades_under_work fsync cache=fsync; }
-test_default_of_level_6() { upgrades_under_work default6 rw 5 "$LEVEL6"; }
-test_cache_close_of_level_6() { upgrades_under_work close6 cache=close 5 "$LEVEL6"; }
-test_cache_fsync_of_level_6() { upgrades_under_work fsync6 cache=fsync 5 "$LEVEL6"; }
 test_default_of_level_8() { upgrades_under_work default8 rw 5 "$LEVEL8"; }
 test_cache_close_of_level_8() { upgrades_under_work close8 cache=close 5 "$LEVEL8"; }
 test_cache_fsync_of_level_8() { upgrades_under_work fsync8 cache=fsync 5 "$LEVEL8"; }

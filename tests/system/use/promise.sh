@@ -38,11 +38,6 @@ test_options() {
 		clients -E 1 --evict 1 $client
 		fsck -R --repair -q --quiet -P --progress $client
 		bench -c 1 --clients 1 -s 256 --size 256 -r 50 --reads 50 -d 1 --duration 1 -k 9 --keys 9 -T 2 --transaction 2 $client
-		mount --f --fo --for --o ro
-		setup --l 127.0.0.1
-		join --l 127.0.0.1
-		access --ex x --r
-		access --exp x --re
 	ROWS
 	return $wrong
 }

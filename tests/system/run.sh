@@ -39,7 +39,7 @@ for file in "$here"/*/*.sh; do
 done
 if [ "$*" = --quick ]; then
 	# `make test` builds no releases, so a case that needs one must fail in every tree.
-	export RELEASES_DIR=/no-releases-for-quick.list
+	export RELEASES_DIR=/no-releases-for-quick.list RELEASE=/no-release-for-quick.list
 	unset OLD LAST LEVEL3 LEVEL4 LEVEL5 LEVEL6 LEVEL8
 	set --
 	while read -r name only; do

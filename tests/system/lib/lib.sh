@@ -19,6 +19,10 @@ MNT=$T/mnt
 MNT2=$T/mnt2
 passed=0
 failed=0
+# shellcheck source=tests/system/lib/release_lib.sh
+. "$(dirname "${BASH_SOURCE[0]}")/release_lib.sh"
+RELEASE=${RELEASE:-${PROG%/tests/*}/releases/$RELEASE_COMMIT/paxfs}
+STORES=$(cd "$(dirname "${BASH_SOURCE[0]}")/../../stores" && pwd)
 RELEASES_DIR=${RELEASES_DIR:-${PROG%/tests/*}/releases}
 LEVEL6=${LEVEL6:-$RELEASES_DIR/a3c23f6a/paxfs}
 LEVEL8=${LEVEL8:-$RELEASES_DIR/9d566dbf/paxfs}
@@ -71,6 +75,22 @@ local_store() { # local_store DATA OPTION...: `local up`
 make_store() { # make_store init|create OPTION...: of the blank nodes at $EP
 	"${FOUNDER:-$PAXFS}" "$1" --endpoints "$EP" "${@:2}" || return
 	[ -z "$FOUNDER" ] || finish_upgrade "$EP"
+}
+need_release() { [ -x "$RELEASE" ] || die "$RELEASE is not built: run make releases"; }
+# Linux hands out no port below 32768, so the default address is free without a network namespace, too.
+unpack_store() { # unpack_store NAME [PARENT [ADDRESS]]: a store of tests/stores with one node, as PARENT/data
+	local data=${2:-$T}/data
+	mkdir -p "$data"
+	tar -C "${2:-$T}" -xJf "$STORES/$1.tar.xz"
+	sed -i "s/$(<"$data/endpoints")/${3:-127.0.0.1:$((20000 + SRANDOM % 10000))}/" "$data"/{local.json,endpoints}
+}
+# Only a packed store still has version 2 of the file system. It gets three nodes, and its balancer is off.
+version_2_up() {
+	unpack_store level7
+	"$PAXFS" local up --data "$T/data" --mount "$MNT"
+	"$PAXFS" local grow --data "$T/data"
+	EP=$(store_endpoints)
+	export PAXFS_ENDPOINTS=$EP
 }
 store_up() { # store_up [NODES [GROUPS]]
 	local mount=(--mount "$MNT" ${MOUNT_OPTIONS:+--mount-options "$MOUNT_OPTIONS"})

@@ -23,7 +23,7 @@ export PAXFS_ENDPOINTS
 
 test_start() {
 	serve 1 --id 1
-	EP=$(at 1) for_releases make_store create --groups 1 --replicas 1
+	px create -e "$(at 1)" --groups 1 --replicas 1
 	for i in 2 3; do
 		px access grant node node$i >"$T/token$i"
 		serve $i --token-file "$T/token$i"
@@ -89,19 +89,18 @@ test_revoke_keeps_majorities() {
 	px put key value
 	is node2 valid
 }
-test_released_commands_keep_the_dates() {
-	need_releases
+test_a_rescue_keeps_the_dates() {
 	px access grant mount dated --expires 1h >"$T/dated"
 	date=$(field dated expires_at)
-	exits 0 'dated .*offered' "$LEVEL4" access ls
-	"$LEVEL4" access grant mount plain >/dev/null
+	exits 0 'dated .*offered' px access ls
+	px access grant mount plain >/dev/null
 	[ "$(field plain offered_at)" != null ]
 	px access revoke node2 --force || : # the answer may need the lost majority
 	until_true 20 grep -q 'access: revoked node2' "$T"/data/n[12].log
 	end n2 n3
-	"$LEVEL4" rescue --dead 2,3 --yes
+	px rescue --dead 2,3 --yes
 	[ "$(field dated expires_at)" = "$date" ]
-	on old "$LEVEL4" access use <"$T/dated"
+	on later px access use <"$T/dated"
 }
 test_health_notes_a_token_of_yesterday() {
 	PAXFS_ENDPOINTS=$(at 4)

@@ -3,7 +3,6 @@
 # shellcheck source=tests/system/lib/mirror_lib.sh
 . "$(dirname "$0")/../lib/mirror_lib.sh"
 OWN=$T/own OTHER=$T/other
-RELEASE=$RELEASES_DIR/9d566dbf/paxfs
 
 end_privileges_test() {
 	unmount_quietly "$OWN"

@@ -9,7 +9,6 @@ EP=$(at 1)
 export PAXFS_ENDPOINTS=$EP
 mkdir "$MNT" "$MNT2" "$T/view"
 V=$MNT/site
-RELEASE=$RELEASES_DIR/9d566dbf/paxfs
 
 grant() { px access grant mount "$1" --read-only --make-key "$T/$1.key" "${@:2}"; }
 mount_at() { # mount_at DIR NAME OPTION...: remembers its process by that name

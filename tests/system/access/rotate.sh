@@ -45,7 +45,7 @@ export PAXFS_ENDPOINTS=$EP
 mkdir "$MNT" "$MNT2"
 
 test_start() {
-	for_releases found 3 2
+	found 3 2
 	px put greeting hello
 	for machine in web away; do px access grant mount $machine | tee "$T/token.$machine" | on $machine px access use; done
 	on web px mount "$EP" "$MNT" --log "$T/data/mount.log"
@@ -152,9 +152,9 @@ test_a_mount_inside_a_node_and_a_nodes_key() {
 	serve 3
 }
 test_a_released_mount_goes_on_while_a_lost_node_is_replaced() {
-	need_releases
-	px access grant mount released | on released "$LEVEL4" access use
-	on released "$LEVEL4" mount "$EP" "$MNT2"
+	need_release
+	px access grant mount released | on released "$RELEASE" access use
+	on released "$RELEASE" mount "$EP" "$MNT2"
 	work_start released "$MNT2"
 	px access grant node spare >"$T/token.spare"
 	node_kill 3
@@ -165,11 +165,9 @@ test_a_released_mount_goes_on_while_a_lost_node_is_replaced() {
 	join 4 7>&- 8>&-
 	px nodes replace 3 --wait
 	bounce 1
-	for release in "$LEVEL3" "$LEVEL4"; do
-		[ "$(PAXFS_CACHE_DIR='' on released "$release" get -e "$(at 4)" greeting)" = hello ]
-	done
+	[ "$(PAXFS_CACHE_DIR='' on released "$RELEASE" get -e "$(at 4)" greeting)" = hello ]
 	work_stop released
-	on released "$LEVEL4" nodes
+	on released "$RELEASE" nodes
 	umount "$MNT2" "$MNT"
 }
 test_a_rescue_keeps_the_old_key_out() {

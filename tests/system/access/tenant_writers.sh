@@ -27,13 +27,10 @@ has_no_files() { px fsck -o json | jq -e '.files + .orphans + .blocks == 0'; }
 janitors() { holds clients "map(select(.name | startswith(\"controller\"))) | length == $1"; }
 next_controller() { px groups lead 0 $(($(px groups -o json | jq -e '.groups[0].leader') % 3 + 1)); }
 
-found_store() {
-	for node in 1 2 3; do serve $node --id $node; done
-	make_store create --groups 4
-	px volume create --parents /sites/shop --quota 1G
-}
 test_start() {
-	found_store
+	for node in 1 2 3; do serve $node --id $node; done
+	px create -e "$EP" --groups 4
+	px volume create --parents /sites/shop --quota 1G
 	grant shop
 	grant fast --cache-fsync
 	px mount "$EP" "$MNT"

@@ -12,7 +12,7 @@ warns_of_backup() { # warns_of_backup LIMIT
 catalog_is_read() { px snapshot create "read-$1"; }
 
 test_one_copy() {
-	for_releases found 1 2
+	found 1 2
 	join 2
 	soon exits 0 '^OK: .*note: .*only one copy.*add 1 node' px health --window 2
 }
@@ -58,19 +58,20 @@ test_age_of_the_last_backup() {
 	! warns_of_backup 1h || die "the backup is fresh"
 }
 test_versions_of_mounts() {
-	local own both
+	local own released both
 	endpoints
-	need_releases
+	need_release
 	own=$(px --version | awk '{print $2}')
-	PAXFS=$LEVEL4 another_mount rw
-	both="map(select(.name | test(\"/mnt\"))) | sort_by(.name) | map(.version) == [\"$own\", \"0.4.0\"]"
+	released=$("$RELEASE" --version | awk '{print $2}')
+	PAXFS=$RELEASE another_mount rw
+	both="map(select(.name | test(\"/mnt\"))) | sort_by(.name) | map(.version) == [\"$own\", \"$released\"]"
 	soon holds clients "$both"
 	holds upgrade ".mounts | $both"
-	exits 0 " 0.4.0 +[^ ]*:$MNT2" px clients
-	exits 0 " 0.4.0 +[^ ]*:$MNT2" px upgrade
+	exits 0 " $released +[^ ]*:$MNT2" px clients
+	exits 0 " $released +[^ ]*:$MNT2" px upgrade
 	PAXFS_KEY_FILE=$(mount_key) holds clients 'length >= 2 and all(.version == null)'
 	PAXFS_KEY_FILE=$(mount_key) holds upgrade '.mounts == null'
-	PAXFS=$LEVEL4 px snapshot ls # the time of the backup lies beside the catalog
+	PAXFS=$RELEASE px snapshot ls # the time of the backup lies beside the catalog
 	umount "$MNT2"
 	soon holds upgrade '.mounts | length == 1'
 }

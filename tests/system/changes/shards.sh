@@ -1,20 +1,20 @@
 #!/bin/bash
 # A store of one group grows to 4 and drains back to two, under users on two mounts. In the long form it grows to
-# 64, and mounts of the releases work on it too; a closed store has none of those.
+# 64, and a mount of the last release works on it too, unless the store is closed.
 # shellcheck source=tests/system/lib/shards_lib.sh
 . "$(dirname "$0")/../lib/shards_lib.sh"
 
 GROUP_COUNT=$(sized 4 64)
 MOUNTS=("$MNT" "$MNT2")
-if full && [ "${DOOR:-}" != closed ]; then MOUNTS+=("$T/mnt3" "$T/mnt4"); fi
+if full && [ "${DOOR:-}" != closed ]; then MOUNTS+=("$T/mnt3"); fi
 
 sessions() { px clients -o json | jq -c '[.[] | select(.name | test("mnt")).id] | sort'; }
-many_groups_at_once() { # many_groups_at_once MOUNT COUNT: it closes so many removed files together
+many_groups_at_once() { # many_groups_at_once MOUNT: it closes 100 removed files together
 	local i fd fds=() dir=wide.${1##*/}
 	px txn -q --mount "$MNT" -- sh -ec "cd '$MNT'; mkdir $dir
 		seq -f $dir.%g 100 | xargs mkdir; seq -f $dir.%g/f 100 | xargs touch; mv $dir.* $dir"
 	spans_groups $((GROUP_COUNT / 2 + 1)) "$MNT/$dir"/*
-	for i in $(seq "$2"); do
+	for i in {1..100}; do
 		exec {fd}<"$1/$dir/$dir.$i/f"
 		fds+=("$fd")
 	done
@@ -24,14 +24,13 @@ many_groups_at_once() { # many_groups_at_once MOUNT COUNT: it closes so many rem
 }
 
 test_start() {
-	if [ ${#MOUNTS[@]} -gt 2 ]; then for_releases store_up 3 1; else store_up 3 1; fi
+	store_up 3 1
 	px balance --off
 	second_mount
 	if [ ${#MOUNTS[@]} -gt 2 ]; then
-		need_releases
-		mkdir "$T/mnt3" "$T/mnt4"
-		"$LAST" mount "$EP" "$T/mnt3"
-		"$OLD" mount "$EP" "$T/mnt4"
+		need_release
+		mkdir "$T/mnt3"
+		"$RELEASE" mount "$EP" "$T/mnt3"
 	fi
 	scatter "$MNT/still" "$(sized 8 200)"
 	snapshot_take before
@@ -51,9 +50,7 @@ test_grow() {
 	done
 	holds shards "[.shards[].group] == [range(1; $GROUP_COUNT + 1)]"
 	if full; then
-		many_groups_at_once "$MNT2" 100
-		# Mounts of the releases cannot let go of files in more than 31 groups at once.
-		for mount in "${MOUNTS[@]:2}"; do many_groups_at_once "$mount" 30; done
+		for mount in "${MOUNTS[@]:1}"; do many_groups_at_once "$mount"; done
 		all_is_still_there
 	fi
 }

@@ -43,7 +43,7 @@ new_store() { # new_store NODES
 test_a_sound_store_gives_nothing_up() {
 	exits 2 'goes with none of' px scrub --give-up --wait
 	exits 2 'needs --give-up' px scrub --dead 2
-	for_releases new_store 1
+	new_store 1
 	exits 0 'no unreadable block is known' px scrub --give-up --yes
 	exits 1 'node 1 is not dead' px scrub --give-up --dead 1 --yes
 	exits 1 'there is no node 7' px scrub --give-up --dead 7 --yes
@@ -96,9 +96,9 @@ test_the_loss_outlasts_a_crash_and_new_copies() {
 }
 test_a_released_mount_gets_eio() {
 	endpoints
-	need_releases
+	need_release
 	mkdir -p "$MNT2"
-	"$LEVEL6" mount "$EP" "$MNT2"
+	"$RELEASE" mount "$EP" "$MNT2"
 	only_one_block_is_lost "$MNT2"
 	umount "$MNT2"
 }

@@ -106,7 +106,7 @@ test_two_damaged_copies() {
 	settled
 	[ "$(px get while-damaged)" = yes ]
 }
-# Node 1 has not noted its bad keys, like version 0.4.0, and gets a disk without space for a second copy.
+# Node 1 has not noted its bad keys, and gets a disk without space for a second copy.
 test_a_repair_waits_for_space() {
 	endpoints
 	head -c 8M /dev/urandom >"$T/large"

@@ -53,7 +53,7 @@ is_dead() { exits 1 'not connected|connection abort' timeout 20 mkdir "$MNT/late
 
 test_start() {
 	mkdir "$MNT"
-	for_releases found 1 2
+	found 1 2
 }
 
 test_an_upgrade_runs_the_commands_program() {
@@ -212,8 +212,8 @@ test_a_crash_in_a_long_outage_keeps_the_mount() {
 	done
 }
 test_a_released_anchor_outlasts_an_outage() {
-	need_releases
-	PAXFS=$LEVEL5 begin session_timeout=5
+	need_release
+	PAXFS=$RELEASE begin session_timeout=5
 	px mount --upgrade "$MNT"
 	crash_in_an_outage
 	pass_seconds 5

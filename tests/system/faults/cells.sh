@@ -192,8 +192,8 @@ test_the_last_survivor_gives_up_a_damaged_block() {
 	only_that_block_is_lost
 }
 test_a_salvage_needs_a_finished_upgrade() {
-	local released=$RELEASES_DIR/9d566dbf/paxfs
-	PAXFS=$released flushed_store ext4:9000
+	need_release
+	PAXFS=$RELEASE flushed_store ext4:9000
 	damage_the_log
 	touch "$T/data/n1/salvage"
 	watch_node 1
@@ -201,7 +201,7 @@ test_a_salvage_needs_a_finished_upgrade() {
 	if has_logged 1 'gave up'; then die "it has salvaged"; fi
 	node_kill 1 TERM
 	touch "$T/data/n1/salvage"
-	PAXFS=$released serve 1
+	PAXFS=$RELEASE serve 1
 	has_logged 1 'gave up 32 KiB'
 }
 # Node 2 has the same damage, and node 3 has missed the write.

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Transfers and shard moves write whole blocks to block files, which version 0.4.0 can take over. The rebuild
+# Transfers and shard moves write whole blocks to block files, which the last release can take over. The rebuild
 # of an engine leaves them where they are.
 # shellcheck source=tests/system/lib/space_lib.sh
 . "$(dirname "$0")/../lib/space_lib.sh"
@@ -10,7 +10,7 @@ says() { grep -q "$2" "$T/data/n$1.log"; }
 flushed() { "$PROG/replicasame" "$EP" 60 flush; }
 blobs_kib() { find "$T/data/n$1/engine" -name '*.blob' -printf '%k\n' | awk '{sum += $1} END {print sum + 0}'; }
 blobs_below() { [ "$(blobs_kib "$1")" -lt "$2" ] || die "node $1 has $(blobs_kib "$1") KiB of blobs"; }
-old() { PAXFS=$LEVEL4 "$@"; }
+old() { PAXFS=$RELEASE "$@"; }
 second_node() {
 	make_disk 2 ext4:2000
 	join 2 "$@"
@@ -58,7 +58,7 @@ test_commands_tell_what_is_left() {
 
 has_staged() { data_files 2 "$T/pool" 2000000 | grep /blocks/; }
 test_the_last_release_takes_over() {
-	need_releases
+	need_release
 	old new_store 1 ext4:2000
 	put "$MNT" d0/a 24 0
 	second_node --move-rate 2M

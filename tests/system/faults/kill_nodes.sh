@@ -209,7 +209,7 @@ test_fsck_is_clean() {
 test_large_file_across_groups() {
 	"$PAXFS" local down --data "$T/data"
 	rm -rf "$T/data" "$PAXFS_KEY_DIR"
-	for_releases store_up 3 4
+	version_2_up
 	large_file
 	"$PAXFS" fsck
 }

@@ -1,8 +1,7 @@
 #!/bin/bash
-# On hosts with links of their own, written data crosses each link once: in all modes, over TLS, and beside 0.5.0.
+# On hosts with links of their own, written data crosses each link once: in all modes, over TLS, and beside the last release.
 # shellcheck source=tests/system/lib/wired_lib.sh
 . "$(dirname "$0")/../lib/wired_lib.sh"
-LEVEL5=${LEVEL5:-$RELEASES_DIR/716af911/paxfs}
 MBIT=${MBIT:-50}
 MIB=8
 ONCE=130 # percent, with packet headers and heartbeats. Two copies take 210
@@ -55,7 +54,6 @@ forwards_early() {
 	echo "of $mount bytes, the leader had forwarded $node"
 	[[ $mount -lt 1000000 && $node -gt $((mount / 2)) ]]
 }
-forwards_late() { ! forwards_early; }
 
 test_each_mode() {
 	local cache
@@ -80,7 +78,6 @@ test_tls() {
 
 later_stripes_and_copies() {
 	local mib
-	wired_store 6
 	begin close
 	for mib in 60 128 192; do
 		travels_once write_at $mib
@@ -94,9 +91,26 @@ later_stripes_and_copies() {
 	[ "$BUSIEST" -le $((2 * ONCE)) ] # one node may lead both files
 	is_stored
 }
-test_later_stripes_and_copies() { later_stripes_and_copies; }
+test_later_stripes_and_copies() {
+	wired_store 6
+	later_stripes_and_copies
+}
 # In version 2 of the file system, the blocks from 64 MiB on may lie in another group than the inode.
-test_far_stripes_and_copies() { for_releases later_stripes_and_copies; }
+test_far_stripes_and_copies() {
+	local id
+	new_hosts
+	unpack_store level7
+	rm "$T"/data/{local.json,n1/owner*} # so the store is open to the other hosts
+	wired_node 1
+	until_true 60 "$PAXFS" status
+	for id in 2 3; do
+		start_on $id n$id "$PAXFS" node --listen "$NET.$id:7000" --join "$NET.1:7000" --data "$T/data/n$id"
+		until_true 60 grep "as node $id" "$T/data/n$id.log"
+	done
+	"$PAXFS" balance --on --wait
+	"$PAXFS" balance --off
+	later_stripes_and_copies
+}
 
 test_the_leader_is_killed() {
 	local cache leader
@@ -130,17 +144,18 @@ test_a_follower_is_frozen() {
 }
 
 test_a_released_mount() {
-	for_releases wired_store 2
-	PAXFS=$LEVEL5 begin strict
+	need_release
+	wired_store 2
+	PAXFS=$RELEASE begin strict
 	travels_once write_at 0
 	is_stored
-	until_true 60 forwards_late
 }
 
 # The mount stays while its nodes are upgraded. A closed store would count unknown frames as refusals.
 test_released_nodes() {
 	local id
-	PAXFS=$LEVEL5 DOOR=closed wired_store 2
+	need_release
+	PAXFS=$RELEASE DOOR=closed wired_store 2
 	begin strict
 	for id in 1 2 3; do
 		new_source
@@ -151,8 +166,6 @@ test_released_nodes() {
 		until_true 60 "$PAXFS" status
 	done
 	if grep -i refused "$T"/data/n?.log | grep -F "$NET.4"; then false; fi
-	until_true 60 forwards_late # below level 6, once the restarted node has caught up
-	"$PAXFS" upgrade --finish
 	until_true 60 forwards_early
 	travels_once write_at 0
 	is_stored

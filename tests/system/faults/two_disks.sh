@@ -223,9 +223,9 @@ test_a_disk_mounted_on_blocks_counts() {
 	refuses 1 'mount their disk'
 }
 test_the_last_release_follows_the_link() {
-	[ -x "$LEVEL5" ] || die "$LEVEL5 is not built: run make releases"
+	need_release
 	begin
-	PAXFS=$LEVEL5 new_store 1 tmpfs:8000 tmpfs:8000 tmpfs:8000
+	PAXFS=$RELEASE new_store 1 tmpfs:8000 tmpfs:8000 tmpfs:8000
 	hard_disk "$T/hdd3" 200
 	node_kill 3 TERM
 	start 3 --blocks "$T/hdd3"
@@ -234,7 +234,7 @@ test_the_last_release_follows_the_link() {
 	fill "$MNT" # the older leader heeds the hard disk
 	[ "$(stored_mib)" -le 160 ]
 	node_kill 3
-	PAXFS=$LEVEL5 serve 3
+	PAXFS=$RELEASE serve 3
 	is_sound
 }
 test_each_disk_hangs() {

@@ -39,7 +39,7 @@ crowded() { # crowded init|create
 	mount_behind second "$(at 1)" "$MNT2"
 	until_true 30 grep "$FULL" "$T/second.out"
 
-	# Released clients stay connected after a refusal.
+	# These clients stay connected after a refusal.
 	# shellcheck disable=SC2016 # expanded by the other shell
 	behind idlers bash -c 'for _ in {1..150}; do exec {fd}<>/dev/tcp/127.0.0.1/7401; done; echo ready; exec sleep 600'
 	until_true 30 grep ready "$T/idlers.out"

@@ -5,7 +5,6 @@
 TREE=$(cd "$(dirname "$0")/../../.." && pwd)
 # shellcheck source=tests/system/lib/view_lib.sh
 . "$TREE/tests/system/lib/view_lib.sh"
-OLD=$RELEASES_DIR/564c833a/paxfs
 THIRD=$T/view
 export PKG_CONFIG_PATH=$T/prefix/lib/pkgconfig LC_ALL=C
 
@@ -35,7 +34,7 @@ third_mount() { # third_mount PROGRAM [OPTION...]
 
 test_start() {
 	chmod 755 "$T"
-	for_releases store_up 3 4
+	store_up 3 4
 	second_mount
 	mkdir "$THIRD" "$MNT/bank"
 	installer install
@@ -171,14 +170,14 @@ test_versions_of_the_protocol() {
 	! request version x || die "x is no version"
 	exec 7>&-
 
-	third_mount "$OLD"
+	need_release
+	third_mount "$RELEASE"
 	guest "$THIRD" "$MNT2" steps conflicts retries forks
-	says "has no --touch" "$PAXFS" txn -m "$THIRD" --touch -- true
 	"$PAXFS" txn -m "$THIRD" -- mkdir "$THIRD/new"
-	"$OLD" txn -m "$MNT" -- mkdir "$MNT/new/old"
-	view=$("$OLD" txn begin -m "$MNT")
+	"$RELEASE" txn -m "$MNT" -- mkdir "$MNT/new/old"
+	view=$("$RELEASE" txn begin -m "$MNT")
 	mkdir "$view/new/old/kept"
-	"$OLD" txn commit "$view"
+	"$RELEASE" txn commit "$view"
 	[ -d "$MNT2/new/old/kept" ]
 }
 

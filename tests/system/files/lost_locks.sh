@@ -4,9 +4,8 @@
 . "$(dirname "$0")/../lib/lib.sh"
 # shellcheck source=tests/system/lib/losing_lib.sh
 . "$(dirname "$0")/../lib/losing_lib.sh"
-LEVEL5=${LEVEL5:-$RELEASES_DIR/716af911/paxfs}
 
-test_start() { for_releases store_up 3 2; }
+test_start() { store_up 3 2; }
 
 # ---- SQLite: a journal with old pages would undo the commits of others ----
 
@@ -85,14 +84,15 @@ test_the_fence_outlives_servers_and_is_listed() {
 	player_end
 }
 test_a_lock_from_the_last_release() {
-	begin rw "$LEVEL5"
+	need_release
+	begin rw "$RELEASE"
 	shell_with_lock
 	"$PAXFS" mount --upgrade "$M"
 	lose
 	hear failed "mkdir $D/late"
 	mkdir "$D/other"
 	until_true 20 lost_are "$PLAYER bash"
-	"$LEVEL5" mount --upgrade "$M"
+	"$RELEASE" mount --upgrade "$M"
 	hear ok "exec 9>&-; exec 9>$D/plain"
 	"$PAXFS" mount --upgrade "$M"
 	hear ok "mkdir $D/closed"

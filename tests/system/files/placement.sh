@@ -1,5 +1,5 @@
 #!/bin/bash
-# The files of one directory spread over the groups, and released programs work with them.
+# The files of one directory spread over the groups, and the last release works with them.
 # shellcheck source=tests/system/lib/space_lib.sh
 . "$(dirname "$0")/../lib/space_lib.sh"
 
@@ -76,28 +76,23 @@ test_lookups_after_a_listing_lease_ahead() {
 		[ "$leased" -gt 250 ]
 	done
 }
-test_released_mounts_read_change_and_delete() {
-	local release file
-	need_releases
-	clear_away
-	for_releases found 1 16
-	faulty_mount
-	upload "$MNT/photos" 6
-	for release in "$LEVEL4" "$LEVEL5" "$LEVEL6"; do
-		upload "$MNT/shared" 4
-		spans_groups 2 "$MNT"/shared/*
-		PAXFS=$release second_mount
-		all_whole "$MNT2"/shared/*
-		for file in 1 2 3 4; do
-			"$release" get "shared/$file" | cmp - "$T/random"
-			echo new >"$MNT2/shared/$file"
-			mv "$MNT2/shared/$file" "$MNT2/shared/last"
-			[ "$(cat "$MNT/shared/last")" = new ]
-		done
-		rm -r "$MNT2/shared"
-		umount "$MNT2"
+test_a_released_mount_reads_changes_and_deletes() {
+	local file
+	need_release
+	endpoints
+	upload "$MNT/shared" 4
+	spans_groups 2 "$MNT"/shared/*
+	PAXFS=$RELEASE second_mount
+	all_whole "$MNT2"/shared/*
+	for file in 1 2 3 4; do
+		"$RELEASE" get "shared/$file" | cmp - "$T/random"
+		echo new >"$MNT2/shared/$file"
+		mv "$MNT2/shared/$file" "$MNT2/shared/last"
+		[ "$(cat "$MNT/shared/last")" = new ]
 	done
-	"$LEVEL5" fsck
+	rm -r "$MNT2/shared"
+	umount "$MNT2"
+	"$RELEASE" fsck
 	px fsck --repair
 	all_whole "$MNT"/photos/*
 }

@@ -231,16 +231,16 @@ test_a_waiter_does_not_attach_after_the_end_of_both_sessions() {
 	waiter_fails_after both "$MNT" "$MNT2" "$LOG" end_both_sessions
 }
 test_programs_of_0_7_0_read_the_records() {
-	[ -x "$LEVEL8" ] || { skip "no program of 0.7.0" && return; }
-	PROGRAM=$LEVEL8 mount2
+	[ -x "$RELEASE" ] || { skip "no program of 0.7.0" && return; }
+	PROGRAM=$RELEASE mount2
 	mapper a "$MNT/old"
 	mapper old "$MNT2/old"
 	acts_as_lmdb a
 	does old 'r 1 1' # it has no protection
 	says old EAGAIN 'w 0 1'
-	PAXFS_ENDPOINTS=$(store_endpoints) "$LEVEL8" fsck
+	PAXFS_ENDPOINTS=$(store_endpoints) "$RELEASE" fsck
 	ends a old
-	PAXFS_ENDPOINTS=$(store_endpoints) "$LEVEL8" fsck --repair
+	PAXFS_ENDPOINTS=$(store_endpoints) "$RELEASE" fsck --repair
 	mount2
 	is_marked old
 }

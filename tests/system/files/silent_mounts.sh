@@ -1,11 +1,9 @@
 #!/bin/bash
 # Mounts with `-o cache=fsync` or with locks that fall silent: each keeps its session until it obstructs somebody.
 # All of a test's mounts are silent together, so each obstruction must also spare the others.
-# A released mount ($MNT2) and released commands are the obstructed ones, because they cannot ask for an expiry.
 # shellcheck source=tests/system/lib/space_lib.sh
 . "$(dirname "$0")/../lib/space_lib.sh"
 
-old() { PAXFS=$LEVEL4 px "$@"; }
 session_of() { cat "$T/session.$1"; }
 lives() { holds clients "any(.[]; .id == $(session_of "$1"))"; }
 is_over() { holds clients "all(.[]; .id != $(session_of "$1"))"; }
@@ -24,9 +22,8 @@ end_mounts() {
 	kill $(cat "$T/holders") 2>/dev/null || true
 }
 begin() { # begin DISK_MIB
-	need_releases
-	for_releases new_store 2 "tmpfs:$1"
-	PAXFS=$LEVEL4 another_mount rw
+	new_store 2 "tmpfs:$1"
+	another_mount rw
 	: >"$T/holders"
 	trap end_mounts EXIT
 }
@@ -86,7 +83,7 @@ test_calls_locks_and_evictions() {
 	silence explicit
 	until_true 20 is_silent_for asked_early 4
 	exits 1 'failed to get lock' flock --verbose -n "$MNT2/asked_early/lock" true
-	# A sweep of the released mount would meet all claims.
+	# A sweep of that mount must not meet the claims.
 	freeze "$(pid_of mount2)"
 	for name in by_mount by_command; do silence_with_claim $name; done
 	for name in {1..50}; do echo ours >"$T/silent/stale/stale/f"; done
@@ -96,7 +93,7 @@ test_calls_locks_and_evictions() {
 	expires explicit
 	expires asked_early
 	for name in blocking trying evicted by_mount by_command stale; do lives $name; done
-	old get by_command/log || true # the file may have been in the queue
+	px get by_command/log || true # the file may have been in the queue
 	expires by_command
 	resume mount2
 	timeout 30 ls "$MNT2/by_mount"
@@ -104,7 +101,7 @@ test_calls_locks_and_evictions() {
 	timeout 30 flock -n "$MNT2/trying/lock" true
 	lives blocking
 	timeout 30 flock "$MNT2/blocking/lock" true
-	old clients --evict "$(session_of evicted)"
+	px clients --evict "$(session_of evicted)"
 	echo theirs | timeout 30 tee "$MNT2/stale/f"
 	cat "$T/silent/stale/stale/f" >"$T/seen" &
 	resume stale
@@ -139,10 +136,10 @@ test_onlookers_spare_a_queue_but_moves_and_snapshots_do_not() {
 	until_true 60 is_silent_for spared 25 # a sweep begins within 20 s
 	has_lost_nothing spared
 	lives moved
-	old shards move "$shard" "$group" --wait
+	px shards move "$shard" "$group" --wait
 	expires moved
 	lives snapped
-	old snapshot create now
+	px snapshot create now
 	expires snapped
 	px snapshot rm now
 	until_true 90 offers $((free - 48))
@@ -181,6 +178,7 @@ test_needed_space() {
 # All wait out one minute together. The mount `unlocked` falls silent last, so its end shows that all are overdue.
 test_default_mounts_keep_their_locks() {
 	local name holders=(spared upgraded blocking trying deleter)
+	need_release
 	begin 1000
 	mount_as unlocked cache=strict
 	flock "$D/lock" true
@@ -188,7 +186,7 @@ test_default_mounts_keep_their_locks() {
 	put "$MNT" deleter/f 12
 	for name in "${holders[@]}"; do
 		case $name in
-		upgraded) PAXFS=$LEVEL5 mount_as "$name" cache=strict ;;
+		upgraded) PAXFS=$RELEASE mount_as "$name" cache=strict ;;
 		trying) mount_as "$name" cache=close ;;
 		*) mount_as "$name" cache=strict ;;
 		esac

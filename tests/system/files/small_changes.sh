@@ -1,5 +1,5 @@
 #!/bin/bash
-# `backup --blocks` and `snapshot diff` cost what has changed. Needs 0.5.0 from `make releases`, or as LEVEL5.
+# `backup --blocks` and `snapshot diff` cost what has changed.
 # shellcheck source=tests/system/lib/shards_lib.sh
 . "$(dirname "$0")/../lib/shards_lib.sh"
 
@@ -22,13 +22,14 @@ traffic() {
 }
 
 test_start() {
-	PAXFS=$LEVEL5 store_up 1 4
+	store_up 1 4
+	px balance --off
 	mkdir "$MNT/vm"
 	scribble "$MNT/vm/image" 0 2048
 	scribble "$MNT/vm/image" 16000 1024 # into the second stripe
 }
 
-test_released_nodes_serve_both() {
+test_one_block_changes() {
 	endpoints
 	backup full
 	px snapshot create before
@@ -37,12 +38,6 @@ test_released_nodes_serve_both() {
 	backup one full -o json | jq -e '.blocks and .stored_bytes == 32768'
 	restores "$MNT/vm/image" full one
 	[ "$(px snapshot diff before)" = "M vm/image" ]
-	[ "$(px snapshot diff before after)" = "M vm/image" ]
-
-	px local down --data "$T/data"
-	store_up 1 4
-	soon px upgrade --finish
-	px balance --off
 	[ "$(px snapshot diff before after)" = "M vm/image" ]
 	px snapshot rm --with-older after
 }
@@ -75,8 +70,8 @@ test_another_base_gives_whole_files() {
 
 change_at_random() { # many calls fail
 	local names dirs from to
-	mapfile -t names < <(find "$MNT/r" -mindepth 1 | sort)
-	mapfile -t dirs < <(find "$MNT/r" -type d | sort)
+	mapfile -t names < <(find "$MNT/t/r" -mindepth 1 | sort)
+	mapfile -t dirs < <(find "$MNT/t/r" -type d | sort)
 	from=${names[RANDOM % ${#names[@]}]} to=${dirs[RANDOM % ${#dirs[@]}]}/$((RANDOM % 5))
 	case $((RANDOM % 9)) in
 	0) mkdir "$to" ;;
@@ -89,21 +84,22 @@ change_at_random() { # many calls fail
 	esac || true
 }
 
-test_a_diff_prints_what_the_release_prints() {
+# A diff of the whole store asks the nodes for the changes. A diff of a small tree walks it.
+test_a_diff_prints_what_a_walk_finds() {
 	local n pair
 	endpoints
-	mkdir -p "$MNT"/r/{0,1,2}/{0,1}
-	touch "$MNT"/r/{0,1,2}/{0,1}/{2,3}
-	for n in 0 1 2; do ln "$MNT/r/$n/0/2" "$MNT/link$n"; done
+	mkdir -p "$MNT"/t/r/{0,1,2}/{0,1}
+	touch "$MNT"/t/r/{0,1,2}/{0,1}/{2,3}
+	for n in 0 1 2; do ln "$MNT/t/r/$n/0/2" "$MNT/t/link$n"; done
 	for n in 0 1 2 3 4; do
 		for _ in {1..12}; do change_at_random; done
-		[ "$n" != 2 ] || move_away "$MNT/r"
+		[ "$n" != 2 ] || move_away "$MNT/t/r"
 		px snapshot create "r$n"
 	done
 	for pair in 01 12 23 34 04 41; do
 		px snapshot diff "r${pair:0:1}" "r${pair:1}" >"$T/diff"
 		[ -s "$T/diff" ]
-		"$LEVEL5" snapshot diff "r${pair:0:1}" "r${pair:1}" | diff - "$T/diff"
+		px snapshot diff "r${pair:0:1}" "r${pair:1}" --path t | diff - "$T/diff"
 		[ "${pair:1}" != 4 ] || px snapshot diff "r${pair:0:1}" | diff - "$T/diff"
 	done
 }
@@ -121,7 +117,7 @@ test_the_traffic_of_a_diff_follows_the_changes() {
 	start=$(traffic)
 	px snapshot diff a b >"$T/diff"
 	pruned=$(($(traffic) - start))
-	"$LEVEL5" snapshot diff a b | diff - "$T/diff"
+	px snapshot restore b / --dry-run # it walks both trees
 	walked=$(($(traffic) - start - pruned))
 	note "$pruned bytes; the full walk needs $walked"
 	[ "$(wc -l <"$T/diff")" = 3 ]
@@ -146,6 +142,26 @@ test_a_diff_sees_what_a_mount_has_not_sent() {
 	done
 	echo more >>"$MNT2/moved/9"
 	px snapshot diff b --path moved | grep -x 'M moved/9'
+}
+
+# The first snapshots of this store are older than its change marks.
+test_a_diff_reaches_behind_an_upgrade() {
+	unmount_quietly "$MNT2"
+	px local down --force --data "$T/data"
+	rm -r "$T/data"
+	unpack_store level5
+	px local up --data "$T/data" --mount "$MNT"
+	endpoints
+	soon holds upgrade '.level >= 8'
+	[ "$(px snapshot diff before after)" = "M docs/past" ]
+	px backup --blocks --path docs --snapshot after "$T/old"
+	scribble "$MNT/docs/numbers" 100
+	px snapshot diff after >"$T/diff"
+	grep -x 'M docs/numbers' "$T/diff"
+	grep -x 'D docs/past' "$T/diff"
+	px backup --blocks --path docs "$T/new" --base "$T/old" -o json | jq -e '.blocks and .stored_bytes == 32768'
+	px restore "$T"/{old,new} --into back
+	cmp "$MNT/docs/numbers" "$MNT/back/numbers"
 }
 
 run_tests

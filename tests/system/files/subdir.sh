@@ -15,7 +15,7 @@ powerless() { contained setpriv --bounding-set -all "$PAXFS" "$@"; }
 test_start() {
 	chmod 755 "$T"
 	mkdir "$BOX"
-	for_releases store_up 1 2
+	store_up 1 2
 	mkdir "$MNT/teams" "$MNT/d"
 	echo outside >"$MNT/d/f"
 	ask snapshot create early

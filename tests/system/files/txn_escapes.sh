@@ -454,9 +454,9 @@ test_a_users_own_mount_refuses_to_leak() {
 test_old_and_new_programs_work_together() {
 	local twice="echo try; if $FIRST; then $OVERTAKE; fi; cat n; echo 7 >n"
 
-	[ -x "$LEVEL8" ] || { skip "no release in $LEVEL8" && return; }
+	[ -x "$RELEASE" ] || { skip "no release in $RELEASE" && return; }
 	fresh
-	install "$LEVEL8" "$T/build/old"
+	install "$RELEASE" "$T/build/old"
 	as_member
 	chmod 666 n
 	ends 0 'Stale.*retry 1 of 1' run "$T/build/old" txn --retry 1 -- sh -ec "$twice"
@@ -465,9 +465,9 @@ test_old_and_new_programs_work_together() {
 	as=()
 	rm "$OUT/ran"
 	mkdir "$T/old"
-	trap 'cd "$T/old" && "$LEVEL8" local down --force' EXIT
+	trap 'cd "$T/old" && "$RELEASE" local down --force' EXIT
 	cd "$T/old"
-	env -u PAXFS_ENDPOINTS "$LEVEL8" local up --nodes 1 --groups 1
+	env -u PAXFS_ENDPOINTS "$RELEASE" local up --nodes 1 --groups 1
 	chmod 777 run/mnt
 	echo 0 >run/mnt/n
 	chmod 666 run/mnt/n

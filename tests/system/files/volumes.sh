@@ -540,48 +540,42 @@ test_fsck_finds_a_wrong_counter() { # after the rescue, node 1 has the only copy
 	soon exits 4 'volume [0-9]+ counts .* but has' px fsck
 }
 
-# ---- released mounts, on an upgraded store ----
+# ---- beside other programs, on a new store ----
 
-upgraded_store() {
-	need_releases
+another_store() {
 	clear_away
-	for_releases found 3 3
+	found 3 3
 	px balance --off
 	faulty_mount
 }
 
 test_overwrites_by_the_release_in_a_full_volume() {
-	upgraded_store
+	need_release
+	another_store
 	begin
-	overwrites_through "$LEVEL4"
+	overwrites_through "$RELEASE"
 }
 
-test_released_mounts() {
-	local old='any(.findings[]; .trouble == "old-mount")'
-	upgraded_store
+# Mounts of 0.3.0 and older knew no volumes, and stores still have the entries that they made.
+test_foreign_entries() {
+	damage() { "$PROG/damage" "$EP" "$@"; }
+	another_store
 	begin --quota 1M
 	head -c 950K /dev/zero >"$V/counted"
-	soon holds health "any(.findings[]; .text | test(\"volume $(figure "$NAME" .id) has used 92 %\")) and ($old | not)"
-	mount2 "$LEVEL3"
-	soon holds health "$old"
-	echo text >"$MNT2/$NAME/foreign"
+	soon holds health "any(.findings[]; .text | test(\"volume $(figure "$NAME" .id) has used 92 %\"))"
+	echo text >"$MNT/foreign"
+	damage move /foreign "/$NAME"
 	holds fsck ".problems == 0 and .foreign_found == [{path: \"/$NAME/foreign\"}]"
-	head -c 50K /dev/zero >>"$MNT2/$NAME/counted"
-	px volume set "$V" --quota 990K
-	exits 1 'No space left' dd if=/dev/zero of="$MNT2/$NAME/counted" count=1 oflag=append conv=notrunc
-	exits 1 'No space left' touch "$MNT2/$NAME/new"
-	exits 4 'counter is at' "$LEVEL3" fsck --repair
-	rm "$MNT2/$NAME"/*
+	rm "$V"/*
 	px volume create outer
 	px volume create guest
 	touch "$MNT/guest/kept"
-	mv "$MNT2/guest" "$MNT2/outer"
+	damage move /guest /outer
+	damage parent /outer/guest /outer
+	px fsck --repair || [ $? = 1 ] # the link counts of both parents
 	exits 1 'holds another volume' px volume rm --recursive outer
 	rm "$MNT/outer/guest/kept"
 	px volume rm outer/guest
-	umount "$MNT2"
-	px volume create after_the_old_fsck
 	equals_a_walk "$NAME"
-	soon holds health "$old | not"
 }
 run_tests

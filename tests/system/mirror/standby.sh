@@ -26,7 +26,7 @@ CLEANUP=end_standby_test
 test_start() {
 	mkdir -p "$T/a/data" "$OTHER"
 	mount -t tmpfs -o size=1G paxfs-test "$T/a/data"
-	for_releases sites_up 1
+	sites_up 1
 	echo first >"$A/file"
 	[ -z "$(ls -A "$B")" ]
 	refuses 'no finished step' at b backup "$T/none.tar"

@@ -11,7 +11,7 @@ unmount() {
 	rm "$T/pid.mount2"
 }
 
-test_start() { for_releases found 1 1; }
+test_start() { found 1 1; }
 
 test_options() {
 	local mode

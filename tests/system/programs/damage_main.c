@@ -4,7 +4,8 @@
  *
  * KIND: links PATH N, no-links PATH, parent PATH OTHER, no-inode PATH, short-inode PATH, version PATH,
  * no-name PATH, type PATH, beyond PATH, in-use PATH, marks PATH, misplaced PATH, shared PATH OTHER,
- * slash PATH, data N, counter, rename-order, unknown; known: takes back what unknown did;
+ * slash PATH, move PATH DIR, data N, counter, rename-order, unknown;
+ * known: takes back what unknown did;
  * map PLACE: makes the shard map name the target of the move at PLACE, which has not got the shard.
  * Prints the inode's number.
  */
@@ -144,12 +145,11 @@ static int put_reap(struct damage *d)
 	return put(d, &k, slice_of(b, sizeof(b)));
 }
 
-static int rename_raw(struct damage *d, const struct fs_key *name)
+static int rename_raw(struct damage *d, const struct fs_key *name, fs_ino dir, struct slice to)
 {
-	struct slice to = slice_str("with/slash");
 	struct fs_key k;
 
-	fs__key_dentry(&k, d->dir, fs__name_hash(fs__name_digest(d->fs->hash_key, d->dir, to)), to);
+	fs__key_dentry(&k, dir, fs__name_hash(fs__name_digest(d->fs->hash_key, dir, to)), to);
 	return rewrite(d, name, &k, SIZE_MAX);
 }
 
@@ -163,7 +163,9 @@ static int of_name(struct damage *d, const char *kind)
 	if (strcmp(kind, "no-name") == 0)
 		return delete(d, &k);
 	if (strcmp(kind, "slash") == 0)
-		return rename_raw(d, &k);
+		return rename_raw(d, &k, d->dir, slice_str("with/slash"));
+	if (strcmp(kind, "move") == 0)
+		return rename_raw(d, &k, d->other, d->name);
 	if (strcmp(kind, "type") == 0)
 		return put_dentry(d, &k, FS_TYPE(S_IFIFO));
 	return ERR_USAGE;

@@ -3,7 +3,6 @@
 #
 # UPGRADES        in each caching mode (50)
 # UPGRADE_INODES  that the kernel knows while the pause is measured (2000); 1,000 other files are open
-# LEVEL6, LEVEL8  the programs of 0.6.0 and 0.7.0 (those of `make releases`)
 # KEEP_STATE      a file that gets the saved state of a_late_successor (tests/stores/README.md)
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
@@ -124,7 +123,7 @@ upgrades_under_work() { # upgrades_under_work NAME OPTIONS [COUNT [PROGRAM]]: PR
 }
 
 test_start() {
-	for_releases store_up 1 4
+	store_up 1 4
 	mkdir "$MNT2" "$MNT/listed"
 	touch "$MNT"/listed/{1..20}
 	echo "as it was" >"$MNT/past"
@@ -135,12 +134,12 @@ test_a_few() { upgrades_under_work few cache=fsync 3; }
 test_default() { upgrades_under_work default rw; }
 test_cache_close() { upgrades_under_work close cache=close; }
 test_cache_fsync() { upgrades_under_work fsync cache=fsync; }
-test_default_of_level_8() { upgrades_under_work default8 rw 5 "$LEVEL8"; }
-test_cache_close_of_level_8() { upgrades_under_work close8 cache=close 5 "$LEVEL8"; }
-test_cache_fsync_of_level_8() { upgrades_under_work fsync8 cache=fsync 5 "$LEVEL8"; }
+test_default_of_the_release() { upgrades_under_work default2 rw 5 "$RELEASE"; }
+test_cache_close_of_the_release() { upgrades_under_work close2 cache=close 5 "$RELEASE"; }
+test_cache_fsync_of_the_release() { upgrades_under_work fsync2 cache=fsync 5 "$RELEASE"; }
 
-# The third waiter gets a bell when the first leaves. 0.6.0 then removes that waiter, but knows no bells.
-test_level_6_takes_over_a_rung_waiter() {
+# The third waiter gets a bell when the first leaves.
+test_the_release_takes_over_a_rung_waiter() {
 	local mount waiters=()
 	remount rw
 	exec 5>"$MNT/rung.lock"
@@ -152,14 +151,12 @@ test_level_6_takes_over_a_rung_waiter() {
 	done
 	kill "${waiters[0]}"
 	until_true 10 waiters_are 2 rung.lock
-	PAXFS=$LEVEL6 upgrade
+	PAXFS=$RELEASE upgrade
 	exec 5>&-
 	wait "${waiters[1]}"
 	wait "${waiters[2]}"
-	{ "$LEVEL6" fsck || true; } | grep 'is over, but listed'
 	"$PAXFS" fsck
-	"$PAXFS" fsck --repair
-	"$LEVEL6" fsck
+	"$RELEASE" fsck
 }
 
 shows() { ask peek a ${#1} && [ "$got" = "ok $1" ]; }

@@ -10,7 +10,7 @@ first() { cat "$T/first"; }
 
 test_start() {
 	DOOR=closed store_up 1 "$(sized 2 16)"
-	holds upgrade ".level == $NEW_STORE_LEVEL"
+	holds upgrade ".level == $NEWEST_LEVEL"
 	exits 0 'no newer level' px upgrade
 	echo "$EP" >"$T/first"
 	second_mount

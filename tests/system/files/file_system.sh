@@ -1,6 +1,6 @@
 #!/bin/bash
-# Version 3 of the file system: where the stripes of a file lie, and the step from version 2, which no
-# released program may misread. mirror/site_version.sh has the standbys.
+# Version 3 of the file system: where the stripes of a file lie, and the step from version 2.
+# mirror/site_version.sh has the standbys.
 # shellcheck source=tests/system/lib/space_lib.sh
 . "$(dirname "$0")/../lib/space_lib.sh"
 
@@ -8,7 +8,6 @@ unset DOOR MOUNT_OPTIONS
 MNT3=$T/mnt3
 WRITES=16 # of 4 KiB, at the start of each stripe
 STRIPES=15
-TOO_NEW='format +version +3, +this +program +knows +2'
 
 # ---- sparse files ----
 
@@ -46,10 +45,6 @@ groups_written() { # groups_written FILE [FIRST]
 lies_near() { [ "$(groups_written "$@")" = 1 ] || die "the writes to $1 did not stay in one group"; }
 lies_far() { [ "$(groups_written "$@")" -gt 1 ] || die "the writes to $1 did not reach several groups"; }
 
-version_is() { # version_is LEVEL VERSION
-	{ px upgrade --file-system --check -o json || true; } |
-		jq -en "input | .level == $1 and .file_system == $2"
-}
 mount_at() { # mount_at NAME PROGRAM [OPTIONS]: at $T/NAME
 	mkdir -p "$T/$1"
 	PAXFS_KEY_FILE=$(mount_key) "$2" mount -f -o "${3:-rw}" "$EP" "$T/$1" \
@@ -72,9 +67,9 @@ test_start() {
 }
 test_a_new_store_has_version_3() {
 	endpoints
-	version_is "$NEW_STORE_LEVEL" 3
-	exits 0 "level $NEW_STORE_LEVEL is in force; there is no newer level" px upgrade
-	exits 0 'has version 3' px upgrade --file-system
+	version_is "$NEWEST_LEVEL" 3
+	exits 0 "level $NEWEST_LEVEL is in force; there is no newer level" px upgrade
+	exits 0 "level $NEWEST_LEVEL is in force" px upgrade --file-system
 	mkdir "$MNT/small"
 	touch "$MNT"/small/{1..20}
 	stat -c %i "$MNT"/small/* | sort -nu >"$T/numbers"
@@ -115,24 +110,43 @@ test_later_stripes_end_no_claim() {
 
 # ---- the step from version 2 ----
 
-test_finish_keeps_a_released_mount_working() {
-	local n
-	need_releases
+test_a_rescue_keeps_version_2() {
 	clear_away
-	PAXFS=$LEVEL6 found 3 4
-	px balance --off
-	mount_at mnt3 "$LEVEL6"
+	version_2_up
+	soon version_is 8 2
+	write_stripes "$MNT/old"
+	px scrub --wait # all copies have caught up
+	kill_node 2
+	kill_node 3
+	px rescue --dead 2,3 --yes </dev/null
+	version_is 8 2
+	mount_at mnt3 "$PAXFS"
+	lies_far "$MNT3/rescued"
+	is_whole "$MNT3"/{old,rescued}
+	unmount mnt3
+	px fsck
+}
+test_a_confined_mount_writes_far_stripes() {
+	endpoints
+	px access close --yes
+	px volume create /tenant
+	px access grant mount tenant --volume /tenant --make-key "$T/data/mount.key"
+	mount_at mnt3 "$PAXFS"
+	lies_far "$MNT3/tenant"
+	is_whole "$MNT3/tenant" "$MNT/tenant/tenant"
+	unmount mnt3
+	holds status '[.nodes[].refused | .role + .session] | add == 0'
+}
+test_the_step_keeps_both_mounts_working() {
+	need_release
+	clear_away
+	version_2_up
+	soon version_is 8 2
+	mount_at mnt3 "$RELEASE"
 	write_stripes "$MNT3/old"
-	for n in 1 2 3; do
-		node_kill $n TERM
-		serve $n
-		soon all_serving
-	done
-	exits 1 'upgrade +--finish' px upgrade --file-system
-	exits 0 'level 7 is in force.*upgrade +--file-system' px upgrade --finish -t 60
-	version_is 7 2
-	faulty_mount
 	lies_far "$MNT/before"
+	exits 0 "level $NEWEST_LEVEL is in force" px upgrade --finish -t 60
+	version_is "$NEWEST_LEVEL" 3
 	write_stripes "$MNT3/later"
 	is_whole {"$MNT","$MNT3"}/{old,before,later}
 }
@@ -155,14 +169,13 @@ test_running_mounts_write_near_files() {
 test_a_rescue_keeps_version_3() {
 	endpoints
 	px scrub --wait # all copies have caught up
-	node_kill 2
-	node_kill 3
+	kill_node 2
+	kill_node 3
 	px rescue --dead 2,3 --yes </dev/null
-	version_is 8 3
+	version_is "$NEWEST_LEVEL" 3
 	mount_at mnt3 "$PAXFS"
 	lies_near "$MNT3/rescued"
 	is_whole {"$MNT","$MNT3"}/{old,near.mnt,rescued}
-	exits 1 "$TOO_NEW" "$LEVEL6" ls
 	unmount mnt3
 	px fsck
 }

@@ -1,6 +1,5 @@
 #!/bin/bash
 # `paxfs snapshot` and --at, on a closed store whose nodes have an address that is not loopback's, so that only keys count.
-# versions.sh tries older nodes and levels.
 # shellcheck source=tests/system/lib/access_lib.sh
 . "$(dirname "$0")/../lib/access_lib.sh"
 

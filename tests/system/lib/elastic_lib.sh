@@ -90,6 +90,7 @@ retire() { # retire N: it is killed and loses its disk as soon as the command al
 }
 clear_away() { # the processes, mounts and disks of the last store
 	local f pid
+	[ ! -f "$T/data/local.json" ] || px local down --force --data "$T/data" || true
 	for f in "$T"/pid.*; do
 		[ -f "$f" ] || continue
 		pid=$(cat "$f")
@@ -103,6 +104,9 @@ shrink_disk() { leave_free 4 "$T/data/n$1"; }
 tallies_are_confirmed() {
 	px scrub --status -o json >"$T/json" || true
 	jq -en 'input.tallies | .copies > 0 and .confirmed == .copies' "$T/json"
+}
+version_is() { # version_is LEVEL VERSION_OF_THE_FILE_SYSTEM
+	{ px upgrade --file-system --check -o json || true; } | jq -en "input | .level == $1 and .file_system == $2"
 }
 copying() { holds groups 'any(.groups[]; .move == "copying")'; }
 all_on() { holds groups "all(.groups[]; .members == [$1] and .move == \"steady\")"; }

@@ -28,7 +28,7 @@ LEVEL6=${LEVEL6:-$RELEASES_DIR/a3c23f6a/paxfs}
 LEVEL8=${LEVEL8:-$RELEASES_DIR/9d566dbf/paxfs}
 THIS_VERSION=$PAXFS
 FOUNDER= # see for_releases
-export NEWEST_LEVEL=7 NEW_STORE_LEVEL=9 # after `upgrade --finish` from 0.6.0 or older, and of a new store
+export NEWEST_LEVEL=9
 # shellcheck source=tests/system/lib/confined_lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/confined_lib.sh"
 

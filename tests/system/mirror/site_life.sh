@@ -2,46 +2,31 @@
 # A mirror through the life of its stores: an upgraded source, sites of two versions, `init` and `create`, and new keys.
 # shellcheck source=tests/system/lib/mirror_lib.sh
 . "$(dirname "$0")/../lib/mirror_lib.sh"
-RELEASED=$RELEASES_DIR/716af911/paxfs
 
 remove_sites() { sites_down && rm -rf "$T"/[abc]; }
 has_arrived() { [ "$(at b get file --at "$(latest_step)")" = "$1" ]; }
 arrives() { at a put file "$1" && until_true 60 has_arrived "$1"; }
 
+# The files and snapshots of this store are older than its change marks.
 test_an_upgraded_source() {
-	[ -x "$RELEASED" ] || { skip 'no released program' && return; }
-	PAXFS=$RELEASED site_up a --nodes 3 --groups 2
-	site_up b --nodes 1 --groups 1 --standby
-	scatter old 5
-	PAXFS=$RELEASED at a snapshot create before
-	ln "$A/old1/f" "$A/link"
-	refuses 1 'upgrade' step
-	refuses 1 'upgrade' at a mirror demote --force
-	site_down a
+	unpack_store level5 "$T/a"
 	site_up a
-	refuses 1 'upgrade --finish' step
-	refuses 1 'upgrade --finish' at a mirror demote --force
+	site_up b --nodes 1 --groups 1 --standby
 	refuses 1 'of its own' at a init -e "$(endpoints_of a)" --standby
 	at a access close --yes
-	refuses 1 'level 6' at a access grant mirror site-b
 	mirror_is a '.state == "source" and .standbys == []'
-	site_down a
-	PAXFS=$RELEASED site_up a # the refusals have left no trace
-	site_down a
-	site_up a
-	at a upgrade --finish
 	at a access grant mirror site-b | at b mirror follow --once
 	standby_equals_source
 	at a umount "$A"
-	PAXFS=$RELEASED at a mount "$(endpoints_of a)" "$A" -o cache=close
-	echo patch | dd of="$A/link" conv=notrunc
-	rm -r "$A/old2"
+	at a mount "$(endpoints_of a)" "$A" -o cache=close
+	echo patch | dd of="$A/many/numbers.too" conv=notrunc
+	rm -r "$A/docs/deep"
 	tree_of "$A" >"$T/tree"
 	refuses 1 'still mounted' at a mirror demote
 	at a umount "$A"
 	at a mirror demote
 	at b mirror promote
-	PAXFS=$RELEASED at b mount "$(endpoints_of b)" "$A"
+	at b mount "$(endpoints_of b)" "$A"
 	tree_of "$A" | diff "$T/tree" -
 	touch "$A/new"
 	at b umount "$A"
@@ -49,26 +34,27 @@ test_an_upgraded_source() {
 	at a mirror verify
 }
 
-# Each site runs its own version, also for its commands. The standby has a credential from 0.6.0.
+# Each site runs its own version, also for its commands. The standby has a credential from the release.
 test_the_sites_are_upgraded_in_turn() {
+	need_release
 	remove_sites
-	PAXFS=$LEVEL6 sites_up
-	for site in a b; do PAXFS=$LEVEL6 at $site access close --yes; done
-	PAXFS=$LEVEL6 at a access grant mirror site-b | PAXFS=$LEVEL6 at b mirror follow --once
+	PAXFS=$RELEASE sites_up
+	for site in a b; do PAXFS=$RELEASE at $site access close --yes; done
+	PAXFS=$RELEASE at a access grant mirror site-b | PAXFS=$RELEASE at b mirror follow --once
 	site_down b
 	site_up b
 	scatter old 3
 	at b mirror follow --once -o json | jq -e '.written > 0 and (.compared | not)'
 	at b upgrade --finish -t 60
 	scatter newer 3
-	PAXFS=$LEVEL6 at b mirror follow --once -o json | jq -e '.written > 0 and (.compared | not)'
+	PAXFS=$RELEASE at b mirror follow --once -o json | jq -e '.written > 0 and (.compared | not)'
 	standby_equals_source
-	PAXFS=$LEVEL6 at a mirror demote --force
+	PAXFS=$RELEASE at a mirror demote --force
 	at b mirror promote
-	at b access grant mirror site-a | PAXFS=$LEVEL6 at a mirror follow --once
+	at b access grant mirror site-a | PAXFS=$RELEASE at a mirror follow --once
 	at b put file new
-	PAXFS=$LEVEL6 at a mirror follow --once -o json | jq -e '.written > 0 and (.compared | not)'
-	PAXFS=$LEVEL6 at a mirror verify
+	PAXFS=$RELEASE at a mirror follow --once -o json | jq -e '.written > 0 and (.compared | not)'
+	PAXFS=$RELEASE at a mirror verify
 	site_down a
 	site_up a
 	at b mirror demote --force

@@ -3,52 +3,53 @@
 # shellcheck source=tests/system/lib/mirror_lib.sh
 . "$(dirname "$0")/../lib/mirror_lib.sh"
 
-level_is() { at "$1" upgrade -o json | jq -e ".level == $2"; } # level_is SITE LEVEL
+version_is() { # version_is SITE VERSION
+	{ at "$1" upgrade --file-system --check -o json || true; } | jq -en "input | .file_system == $2"
+}
 write_tail() { dd if="$T/tail" of="$1" bs=1M seek=64 status=none; }
 has_tail() { cmp -i 0:64M "$T/tail" "$1"; }
 remount() { at "$1" umount "$T/$1/mnt" && site_up "$1"; } # the new mount has reserved no numbers
 
 test_start() {
-	[ -x "$LEVEL6" ] || die "$LEVEL6 is not built: run make releases"
-	for_releases site_up a --nodes 1 --groups 3
+	unpack_store level7 "$T/a"
+	site_up a
 	site_up b --nodes 1 --groups 2 --standby
 	random_file "$T/tail" 64K
 	write_tail "$A/old"
-	PAXFS=$LEVEL6 step
+	step
 	at b mirror keep latest before
-	level_is b 7
 }
-test_a_released_mirror_is_refused() {
-	local latest
-	latest=$(latest_step)
-	at a upgrade --file-system -t 60
-	remount a
-	write_tail "$A/near"
-	if PAXFS=$LEVEL6 step -t 5; then die "0.6.0 has copied a file system of version 3"; fi
-	grep 'refused the client at' "$T/a/data/n1.log"
-	[ "$(latest_step)" = "$latest" ]
-	has_tail "$B/latest/old"
+test_a_standby_of_version_2_is_promoted() {
+	site_up c --nodes 1 --groups 2 --standby
+	at c mirror follow --once --from "$(endpoints_of a)"
+	at c mirror promote --force --yes
+	remount c
+	write_tail "$T/c/mnt/new"
+	at c upgrade --finish -t 60
+	version_is c 3
+	remount c
+	has_tail "$T/c/mnt/old"
+	has_tail "$T/c/mnt/new"
+	at c fsck
 }
 test_the_standby_takes_the_version() {
+	version_is a 2
+	at a upgrade --finish -t 60
+	remount a
+	write_tail "$A/near"
 	step
-	level_is b 8
 	standby_equals_source
 	has_tail "$B/$(latest_step)/near"
-	if PAXFS=$LEVEL6 at b get near --at "$(latest_step)" -t 5 >"$T/read"; then
-		die "0.6.0 reads a file system of version 3"
-	fi
-	[ ! -s "$T/read" ]
 }
 test_a_promotion_to_an_older_step_serves_new_files() {
 	at b mirror promote --at before --force --yes
-	at b upgrade --file-system --check -o json | jq -e '.level == 8 and .file_system == 3'
+	version_is b 3
 	remount b
-	[ "$(ls "$B")" = old ]
+	[ ! -e "$B/near" ]
 	write_tail "$B/new"
 	remount b
 	has_tail "$B/old"
 	has_tail "$B/new"
-	PAXFS=$LEVEL6 refuses 1 'format version 3' at b ls
 	at b fsck
 }
 

@@ -10,7 +10,6 @@ create() { # if a node takes seconds to return, the command leaves the upgrade t
 	store_create --groups 2 --timeout 60 2>"$T/said" && return
 	grep 'the store works, but needs .paxfs upgrade --finish.: node . is down' "$T/said" || die "$(<"$T/said")"
 	soon px upgrade --finish
-	soon px upgrade --file-system
 }
 test_upgrades() {
 	local point n alive=(1 2 3)
@@ -20,7 +19,7 @@ test_upgrades() {
 		for n in 1 2 3; do PAXFS_FAILPOINT=$point serve $n --id $n; done
 		reviving create
 		reviving soon all_answer
-		reviving soon holds upgrade ".level == $NEW_STORE_LEVEL"
+		reviving soon holds upgrade ".level == $NEWEST_LEVEL"
 		hit "$point"
 		note "$point: $(deaths "$point") died"
 		for n in 1 2 3; do node_kill $n; done

@@ -79,6 +79,20 @@ install_package() {
 	in_root -- apt-get install -y --no-install-recommends --reinstall /tmp/paxfs.deb
 	mv "$ROOT/tmp/paxfs.deb" "$DEB"
 }
+# The release's own scripts pack the program that `make releases` has built.
+install_release() { # install_release MACHINE...: in place of this version
+	local name version
+	need_release
+	version=$("$RELEASE" --version | cut -d' ' -f2)
+	install -D "$RELEASE" "$T/release/build/paxfs"
+	git -C "$TREE" -c safe.directory='*' archive "$RELEASE_COMMIT" | tar -C "$T/release" -x
+	env -i PATH="$PATH" DPKG_DEB_COMPRESSOR_LEVEL=0 \
+		"$T/release/packaging/deb.sh" "$version" "$T/release" make -o build/paxfs OPT=-O0 PREFIX=/usr install
+	for name; do
+		cp "$T"/release/paxfs_*.deb "$T/$name/fs/var/cache/release.deb"
+		on "$name" 'dpkg --purge paxfs; dpkg -i /var/cache/release.deb; paxfs --version' | grep -x "paxfs $version"
+	done
+}
 start_machines() { # start_machines NAME...: at 10.0.0.1 and up, each with /disk1 on /data, and a spare /disk2
 	local name fs host=0
 	make_root

@@ -1,9 +1,8 @@
 #!/bin/bash
-# Boots, shutdowns, a power cut and updates, on booted machines. The services of n1 are those that 0.4.0 has installed.
+# Boots, shutdowns, a power cut and updates, on booted machines. The last release has set up the services of n1.
 # shellcheck disable=SC2016 # the machines expand their commands
 # shellcheck source=tests/system/lib/booted_lib.sh
 . "$(dirname "$0")/../lib/booted_lib.sh"
-RELEASE=11f7e6d7
 ODD='/opt/a b-c' # units escape this name
 
 add_user() { # add_user MACHINE NAME DIR DEPENDENCY: a service that notes in /NAME.log when it has written to the store
@@ -38,14 +37,9 @@ allows_logins() { booted "$1" && on "$1" '[ ! -e /run/nologin ]'; }
 runs() { until_true 60 on "$1" "for unit in ${*:2}; do systemctl is-active \$unit; done"; }
 
 test_start() {
-	local unit
 	start_machines n1 n2 n3 web
-	on n1 dpkg --purge paxfs
-	cp "$RELEASES_DIR/$RELEASE/paxfs" "$T/n1/fs/usr/bin/"
-	for unit in paxfs-{node,mount}@.service; do
-		git -C "$TREE" -c safe.directory='*' show "$RELEASE:init/$unit" >"$T/n1/fs/usr/lib/systemd/system/$unit"
-	done
-	on n1 "systemctl daemon-reload; paxfs setup --data /data; paxfs mount --persist /srv; paxfs mount --persist '$ODD'
+	install_release n1
+	on n1 "paxfs setup --data /data; paxfs mount --persist /srv; paxfs mount --persist '$ODD'
 		touch /srv/file"
 	add_user n1 remote /srv After=remote-fs.target
 	add_user n1 needy "$ODD" "RequiresMountsFor=\"$ODD\""

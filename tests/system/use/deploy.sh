@@ -231,7 +231,6 @@ test_an_upgrade() {
 	diff <(echo "$before") <(on web "$list_children")
 	type_page operate/upgrading 'Rolling upgrade'
 	type_page operate/upgrading 'Finish the upgrade'
-	type_page operate/upgrading 'Upgrade the file system'
 	on web 'readlink /proc/$(pgrep -nP $(systemctl show -P MainPID paxfs-mount@srv))/exe' | grep -x /usr/bin/paxfs
 	on web 'readlink /proc/$(systemctl show -P MainPID paxfs-mount@srv)/exe' | grep deleted
 	on n2 systemctl show -P Description paxfs-node@7400 | grep next

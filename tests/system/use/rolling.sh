@@ -1,12 +1,11 @@
 #!/bin/bash
-# Types the manual's upgrade on four booted machines, while PostgreSQL and git work on two mounts. The first upgrade
-# begins with the package of 0.4.0, and needs a last remount. The second one needs none.
+# Types the manual's upgrade on four booted machines, while PostgreSQL and git work on two mounts. It begins with
+# the package of the last release.
 # shellcheck disable=SC2016 # the machines expand their commands
 # shellcheck source=tests/system/lib/booted_lib.sh
 . "$(dirname "$0")/../lib/booted_lib.sh"
 # shellcheck source=tests/system/lib/page_lib.sh
 . "$(dirname "$0")/../lib/page_lib.sh"
-RELEASE=11f7e6d7
 MACHINES='n1 n2 n3 web'
 NSPAWN_OPTION=--bind-ro=/usr:/host # for PostgreSQL and git
 LOGS=$T/web/fs/var/tmp
@@ -100,15 +99,9 @@ upgrade_servers() {
 	done
 }
 
-# The release's own scripts pack the program that `make releases` has built.
 test_start() {
 	start_machines n1 n2 n3 web
-	install -D "$RELEASES_DIR/$RELEASE/paxfs" "$T/release/build/paxfs"
-	git -C "$TREE" -c safe.directory='*' archive $RELEASE | tar -C "$T/release" -x
-	env -i PATH="$PATH" DPKG_DEB_COMPRESSOR_LEVEL=0 \
-		"$T/release/packaging/deb.sh" 0.4.0 "$T/release" make -o build/paxfs OPT=-O0 PREFIX=/usr install
-	offer "$T"/release/paxfs_0.4.0_*.deb
-	for m in $MACHINES; do on "$m" 'dpkg --purge paxfs; dpkg -i paxfs_next.deb; paxfs --version' | grep '^paxfs 0.4.0'; done
+	install_release n1 n2 n3 web
 	on n1 paxfs setup --data /data >/dev/null
 	for m in n2 n3; do on n1 paxfs access grant node $m | on $m paxfs join --data /data; done
 	on n1 paxfs access grant mount web | on web paxfs mount --token-file - --persist /srv
@@ -129,26 +122,12 @@ test_a_new_mount_beside_the_release() {
 		if echo >&6; then false; fi'
 	on web umount /mnt
 }
-test_the_release_needs_a_last_remount() {
-	start_load
-	offer "$DEB"
-	upgrade_servers
-	on web 'apt-get install -y ./paxfs_*.deb'
-	refuses web 'one last remount' paxfs mount --upgrade /fast
-	fails on web systemctl reload paxfs-mount@srv
-	stop_load
-	on web systemctl restart paxfs-mount@{srv,fast}
-	runs_installed web paxfs-server
-}
-test_the_next_upgrade_fails_no_call() {
+test_the_upgrade_fails_no_call() {
 	local before
-	dpkg-deb -R "$DEB" "$T/next"
-	sed -i 's/^Version: .*/&+next/' "$T/next/DEBIAN/control"
-	echo next >>"$T/next/usr/bin/paxfs"
-	dpkg-deb -Znone -b "$T/next" "$T/next.deb"
-	offer "$T/next.deb"
+	offer "$DEB"
 	start_load
 	before=$(sessions | grep .)
+	until_true 60 on n1 "$(page_code operate/upgrading 'Before you begin' | cut -d' ' -f2-)"
 	upgrade_servers
 	on web "$(step 3)"
 	on web paxfs mount --upgrade /fast

@@ -1,6 +1,6 @@
 #!/bin/bash
-# What programs rely on: each option, mount option and JSON field that paxfs 0.1.0 had is still there.
-# Rows are added to these tables, never taken away or changed.
+# What programs rely on: each command, option, mount option, exit status and JSON field of the last release is still
+# there. Rows are added to these tables, never taken away or changed. The last cases ask the release itself.
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
 
@@ -49,7 +49,10 @@ test_mount_options() { # as mount(8) hands them on; -f: nothing is mounted
 		sync async dirsync noatime relatime strictatime atime norelatime nostrictatime lazytime nolazytime \
 		diratime nodiratime iversion noiversion silent loud timeout=5 session_timeout=30 max_background=9 \
 		max_inodes=5000 readahead=8 fsname=x defaults auto noauto user nouser users owner noowner group nogroup nofail \
-		_netdev x-systemd.automount comment=x remount; do
+		_netdev x-systemd.automount comment=x remount cache={strict,fsync,close} snapshot=x subdir=/x export slow=1s \
+		lease nolease lease_cache=8M kernel_leases notify notify=/x notify_max=1000 entry_timeout=1 attr_timeout=1 \
+		filefence exclusive idmap keyfile=/x store_owner=0 data_cache=8M metrics=127.0.0.1:0 txn_memory=64M txn_max=9 \
+		control_dir=.x nospread spreadall nodirectmmap; do
 		(exec -a mount.paxfs "$PAXFS" 127.0.0.1:1 /mnt -n -v -t paxfs -N 1 -f -o "$o") || wrong=1
 	done
 	return $wrong
@@ -121,5 +124,88 @@ test_json_of_what_is_not_well() {
 	fields 'found.[].kind:string found.[].ino:number found.[].group:number found.[].text:string
 		found.[].repaired:boolean' "$PAXFS" fsck -q -o json
 	fields 'nodes.[].up:boolean nodes.[].error:string' "$PAXFS" status -o json
+}
+
+# ---- beside the last release ----
+
+names_of() { # names_of PROGRAM: a line for each command, and for each of its verbs and options
+	local command
+	for command in $("$1" --help | sed -n 's/^  \([a-z]\+\) .*/\1/p'); do
+		"$1" "$command" --help | perl -ne 'BEGIN { $c = shift; print "$c\n" }
+			print "$c $1\n" if /^(?:usage:)? +paxfs $c \[?([a-z]+)/;
+			print "$c $_\n" for /^  (?:(-\w), | {4})(--[\w-]+)/' "$command"
+	done | sort -u
+}
+nothing_is_missing() { # nothing_is_missing LEAST_LINES: of $T/released, in $T/present
+	[ "$(wc -l <"$T/released")" -ge "$1" ]
+	if comm -23 "$T/released" "$T/present" | grep .; then die "the release had these"; fi
+}
+test_names_of_the_release() {
+	need_release
+	names_of "$RELEASE" >"$T/released"
+	names_of "$PAXFS" >"$T/present"
+	nothing_is_missing 400
+}
+answers_of() { # answers_of PROGRAM: on a store of its own, the exit status and the fields of each command
+	local args status
+	local -x PAXFS=$1 PAXFS_ENDPOINTS
+	[ ! -e "$T/data" ] || "$PAXFS" local down --force --data "$T/data" >&2
+	rm -rf "$T/data" "$T"/archive*
+	store_up 1 2 >&2
+	while read -r args; do
+		status=0
+		# shellcheck disable=SC2086 # words
+		"$PAXFS" $args -o json </dev/null >"$T/answer" || status=$?
+		echo "$args: status $status"
+		jq -r --arg args "$args" 'paths | map(numbers = "[]") | "\($args): \(join("."))"' "$T/answer"
+	done <<-ROWS
+		put d/k 1
+		get d/k
+		get d/none
+		cas d/k 3 --expect 2
+		mget d/k d/none
+		ls d
+		where d/k
+		nodes
+		groups
+		shards
+		balance
+		balance --off
+		groups add
+		upgrade
+		upgrade --check
+		upgrade --finish
+		upgrade --file-system
+		upgrade --file-system --check
+		upgrade --check --finish
+		clients
+		access
+		mirror
+		volume create v --quota 1M
+		volume ls
+		snapshot create s
+		put d/k 2
+		snapshot ls
+		snapshot diff s
+		snapshot schedule
+		snapshot restore s d --dry-run
+		backup $T/archive
+		backup --verify $T/archive
+		restore $T/archive --into back
+		scrub --wait
+		scrub --status
+		fsck
+		status
+		status -e unix:$T/nobody -t 1
+		local status --data $T/data
+	ROWS
+}
+test_answers_of_the_release() {
+	need_release
+	answers_of "$RELEASE" >"$T/answers"
+	sort -u "$T/answers" >"$T/released"
+	answers_of "$PAXFS" >"$T/answers"
+	sort -u "$T/answers" >"$T/present"
+	nothing_is_missing 300
 }
 run_tests

@@ -83,7 +83,7 @@ on_mounts() {
 		lane_add mounts posix-spread env MOUNT_OPTIONS=spreadall "${make_part[@]}" test-posix
 		lane_add mounts posix-notify env MOUNT_OPTIONS=notify "${make_part[@]}" test-posix
 		lane_add mounts confined "${make_part[@]}" test-confined-quick
-		lane_add system system env NEMESIS_SEED="${NEMESIS_SEED:-1}" "${make_part[@]}" test-system
+		lane_add system system env LANES="${LANES:-4}" NEMESIS_SEED="${NEMESIS_SEED:-1}" "${make_part[@]}" test-system
 	else
 		lane_add mounts posix tests/scratch_disk.sh "${make_part[@]}" test-posix
 		lane_add system system tests/scratch_disk.sh env LANES="${LANES:-4}" "${make_part[@]}" test-system-quick

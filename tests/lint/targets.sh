@@ -29,7 +29,7 @@ if [ -d tests/system ]; then
 		esac
 	done
 	problems_from < <(grep -nE --exclude=lib.sh '(BUILD|PAXFS|PROG|build)[^ ]*/releases' tests/system/*/*.sh |
-		sed 's/$/: use RELEASES_DIR, which run.sh --quick hides/')
+		sed 's/$/: use RELEASE, which run.sh --quick hides/')
 	while read -r name cases; do
 		for case in $cases; do
 			grep -q "^test_$case()" tests/system/*/"$name.sh" ||

@@ -38,9 +38,8 @@ for file in "$here"/*/*.sh; do
 	[[ $file = "$here"/lib/* ]] || file_of[${name%.sh}]=$file
 done
 if [ "$*" = --quick ]; then
-	# `make test` builds no releases, so a case that needs one must fail in every tree.
-	export RELEASES_DIR=/no-releases-for-quick.list RELEASE=/no-release-for-quick.list
-	unset OLD LAST LEVEL3 LEVEL4 LEVEL5 LEVEL6 LEVEL8
+	# `make test` builds no release, so a case that needs it must fail in every tree.
+	export RELEASE=/no-release-for-quick.list
 	set --
 	while read -r name only; do
 		set -- "$@" "$name"

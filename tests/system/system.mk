@@ -17,21 +17,18 @@ $(BUILD)/tests/system/programs/bystander: private LIBS += -llmdb
 $(BUILD)/tests/system/programs/coherence: $(BUILD)/tests/system/programs/coherence_races.o
 $(BUILD)/tests/system/programs/spread_tables: $(BUILD)/tests/lib/kv_engine_tables.o
 
-# Released versions, built from this clone's history. Up to 0.6.0, their packages had Debian's compiler and C11.
-# Only the command stays: the Makefile would read their *.d files.
-RELEASES := e8a9d79 8326efc 564c833a 11f7e6d7 716af911 a3c23f6a 9d566dbf
+# The last release, built from this clone's history. Only the command stays: the Makefile would read its *.d files.
+include tests/system/lib/release_lib.sh
 .PHONY: releases
-releases: $(RELEASES:%=$(BUILD)/releases/%/paxfs) ## Build the released versions that tests run beside this one
+releases: $(BUILD)/releases/$(RELEASE_COMMIT)/paxfs ## Build the last release, which tests run beside this version
 
-RELEASE_CC = CC=/usr/bin/gcc WARN='-std=c11 -w'
-$(BUILD)/releases/9d566dbf/paxfs: RELEASE_CC = CC=$(CC) WARN='-std=c23 -w'
 $(BUILD)/releases/%/paxfs:
 	@echo "  MAKE  $@"
 	$(Q)mkdir -p $(@D) && tree=$$(mktemp -d) && trap 'rm -rf "$$tree"' EXIT && \
 		{ git -c safe.directory='*' archive -o "$$tree/tar" $* || \
 			! echo "commit $* is missing: use a clone with its whole history"; } && \
 		tar -C "$$tree" -xf "$$tree/tar" && \
-		$(MAKE) -s -C "$$tree" BUILD=build $(RELEASE_CC) OPT='-O0 -pipe' CONVERSION= SAN= all >/dev/null && \
+		$(MAKE) -s -C "$$tree" BUILD=build CC=$(CC) WARN='-std=c23 -w' OPT='-O0 -pipe' CONVERSION= SAN= all >/dev/null && \
 		mv "$$tree/build/paxfs" $@
 
 $(BUILD)/paxfs: $(if $(findstring thread,$(SAN)),$(BUILD)/tests/system/programs/tsan_join.o)

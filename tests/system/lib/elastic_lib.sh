@@ -39,21 +39,6 @@ follow() { # follow PATTERN [SED_SCRIPT]: runs the first `command` of the last m
 is_frozen() { [ "$(cut -d' ' -f3 "/proc/$1/stat")" = T ]; }
 freeze() { signal_now STOP "$1" && until_true 10 is_frozen "$(server_of "$1")"; }
 
-# ---- releases ----
-
-OLD=${OLD:-$RELEASES_DIR/e8a9d79/paxfs}
-LAST=${LAST:-$RELEASES_DIR/8326efc/paxfs}
-LEVEL3=${LEVEL3:-$RELEASES_DIR/564c833a/paxfs}
-LEVEL4=${LEVEL4:-$RELEASES_DIR/11f7e6d7/paxfs}
-LEVEL5=${LEVEL5:-$RELEASES_DIR/716af911/paxfs}
-
-need_releases() {
-	local release
-	for release in "$OLD" "$LAST" "$LEVEL3" "$LEVEL4" "$LEVEL5" "$LEVEL6"; do
-		[ -x "$release" ] || die "$release is not built: run make releases"
-	done
-}
-
 # ---- nodes ----
 
 at() { echo "127.0.0.1:$((7400 + $1))"; }

@@ -23,11 +23,6 @@ failed=0
 . "$(dirname "${BASH_SOURCE[0]}")/release_lib.sh"
 RELEASE=${RELEASE:-${PROG%/tests/*}/releases/$RELEASE_COMMIT/paxfs}
 STORES=$(cd "$(dirname "${BASH_SOURCE[0]}")/../../stores" && pwd)
-RELEASES_DIR=${RELEASES_DIR:-${PROG%/tests/*}/releases}
-LEVEL6=${LEVEL6:-$RELEASES_DIR/a3c23f6a/paxfs}
-LEVEL8=${LEVEL8:-$RELEASES_DIR/9d566dbf/paxfs}
-THIS_VERSION=$PAXFS
-FOUNDER= # see for_releases
 export NEWEST_LEVEL=9
 # shellcheck source=tests/system/lib/confined_lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/confined_lib.sh"
@@ -58,24 +53,6 @@ until_true() {
 	done
 }
 
-# A new store refuses released programs. The stores of COMMAND serve them: 0.6.0 makes each one, and this
-# version upgrades it to level 7. Without the releases, as in `make test`, COMMAND makes new stores.
-for_releases() { # for_releases COMMAND...
-	local FOUNDER=
-	[[ ! -x $LEVEL6 || $PAXFS != "$THIS_VERSION" ]] || confined || FOUNDER=$LEVEL6
-	"$@"
-}
-finish_upgrade() { "$PAXFS" upgrade --finish -t 60 -e "$1" | grep "^level $NEWEST_LEVEL is in force"; }
-local_store() { # local_store DATA OPTION...: `local up`
-	"${FOUNDER:-$PAXFS}" local up --data "$@" || return
-	[ -n "$FOUNDER" ] || return 0
-	"$FOUNDER" local down --data "$1" && "$PAXFS" local up --data "$1" &&
-		finish_upgrade "$(cat "$1/endpoints")"
-}
-make_store() { # make_store init|create OPTION...: of the blank nodes at $EP
-	"${FOUNDER:-$PAXFS}" "$1" --endpoints "$EP" "${@:2}" || return
-	[ -z "$FOUNDER" ] || finish_upgrade "$EP"
-}
 need_release() { [ -x "$RELEASE" ] || die "$RELEASE is not built: run make releases"; }
 # Linux hands out no port below 32768, so the default address is free without a network namespace, too.
 unpack_store() { # unpack_store NAME [PARENT [ADDRESS]]: a store of tests/stores with one node, as PARENT/data
@@ -95,7 +72,7 @@ version_2_up() {
 store_up() { # store_up [NODES [GROUPS]]
 	local mount=(--mount "$MNT" ${MOUNT_OPTIONS:+--mount-options "$MOUNT_OPTIONS"})
 	! confined || mount=()
-	local_store "$T/data" "${mount[@]}" --nodes "${1:-3}" --groups "${2:-4}"
+	"$PAXFS" local up --data "$T/data" "${mount[@]}" --nodes "${1:-3}" --groups "${2:-4}"
 	EP=$(cat "$T/data/endpoints")
 	export PAXFS_ENDPOINTS=$EP
 	[ "${DOOR:-}" != closed ] || store_close
@@ -107,7 +84,7 @@ store_close() { # without the restart, root's mount would go on in plaintext
 }
 store_create() { # store_create OPTION...: of the blank nodes at $EP
 	rm -f "$PAXFS_KEY_DIR"/*.pin # an earlier store may have had the addresses
-	make_store create "$@" && grant_mounts
+	"$PAXFS" create --endpoints "$EP" "$@" && grant_mounts
 }
 grant_mounts() {
 	if [ -n "$VOLUME" ]; then
@@ -121,7 +98,7 @@ store_endpoints() { cat "$T/data/endpoints"; }
 node_pid() { cut -d' ' -f1 "$T/data/n$1.pid"; }
 mount_pid() { cut -d' ' -f1 "$T/data/mount.pid"; }
 gone() { ! kill -0 "$1" 2>/dev/null; }
-# The pid of a mount is that of its anchor. Nodes and released mounts are their own servers.
+# The pid of a mount is that of its anchor. A node is its own server.
 server_of() { local server && find_server "$1" && echo "$server"; }
 find_server() { # sets `server`. It starts no process, because a kill must come before the mount's next batch
 	local children=() child name

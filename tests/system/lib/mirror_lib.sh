@@ -11,7 +11,7 @@ become() { PAXFS_KEY_DIR=$T/$1/keys PAXFS_ENDPOINTS=$(endpoints_of "$1") exec "$
 at() { (become "$@"); } # at SITE ARGUMENT...: paxfs
 site_up() {             # site_up SITE [OPTION...]: also restarts killed nodes
 	mkdir -p "$T/$1"
-	PAXFS_KEY_DIR=$T/$1/keys local_store "$T/$1/data" --mount "$T/$1/mnt" "${@:2}" >/dev/null
+	PAXFS_KEY_DIR=$T/$1/keys "$PAXFS" local up --data "$T/$1/data" --mount "$T/$1/mnt" "${@:2}" >/dev/null
 }
 site_down() { PAXFS_KEY_DIR=$T/$1/keys "$PAXFS" local down --force --data "$T/$1/data" >/dev/null; }
 # shellcheck disable=SC2120 # its arguments are optional

@@ -104,7 +104,7 @@ wired_store() { # wired_store GROUPS: its leaders stay
 	if [ "${DOOR:-}" = closed ]; then
 		store_create --groups "$1"
 	else
-		make_store init --groups "$1"
+		"$PAXFS" init --endpoints "$EP" --groups "$1"
 	fi
 	until_true 60 "$PAXFS" balance --off
 }

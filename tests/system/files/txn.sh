@@ -441,7 +441,7 @@ test_refusals() {
 	ends 1 'is not a transaction' txn commit "$HERE"
 	ends 1 "$T is not in a paxfs mount" txn -m "$T" -- true
 	ends 1 'No such file' txn -m "$T/none" -- true
-	ends 1 'older paxfs' strace -o /dev/null -e inject=getxattr:error=ENODATA "$PAXFS" txn -- true
+	ends 1 'No data available' strace -o /dev/null -e inject=getxattr:error=ENODATA "$PAXFS" txn -- true
 	mkfifo "$OUT/hold"
 	ends 1 'background processes.*nothing was changed' sh_txn 'exec 4>log; cat "$OUT/hold" >/dev/null 2>&1 &' --wait 0
 	: >"$OUT/hold"

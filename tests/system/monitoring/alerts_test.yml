@@ -204,7 +204,7 @@ tests:
         values: 1x90
       - series: 'paxfs_build_info{job="a",instance="mount",version="1"}'
         values: 1x90
-      - series: 'paxfs_peer_info{job="a",instance="n1",peer="2",version="older"}'
+      - series: 'paxfs_peer_info{job="a",instance="n1",peer="2",version="0.7.0"}'
         values: 1x70 stale
       - series: 'paxfs_peer_info{job="a",instance="n1",peer="3",version="2"}'
         values: 1x90

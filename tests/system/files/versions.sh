@@ -365,20 +365,36 @@ test_killed_with_prepared_transactions() {
 	judge "killed in doubt:"
 	same_and_clean
 }
-test_a_rescue_amid_the_upgrade() {
+is_rescued() {
+	version_is 8 3
+	diff -r "$SOURCES/packaging/init" "$MNT/init"
+	px fsck --repair || px fsck
+}
+test_this_command_rescues_a_released_node() {
 	afresh
 	PAXFS=$RELEASE store_up 3 2
-	roll "$PAXFS" 1
 	kill_node 3
 	cp -r "$SOURCES/packaging/init" "$MNT"
 	kill_node 2
 	px rescue --dead 2,3 --yes
-	PAXFS=$RELEASE serve 2 --id 2 --listen "$(cut -d, -f2 <<<"$EP")"
+	serve 2 --id 2 --listen "$(cut -d, -f2 <<<"$EP")"
 	until_true 30 test -e "$T/data/n2/fenced"
 	node_kill 2
-	level_is 8
-	diff -r "$SOURCES/packaging/init" "$MNT/init"
-	px fsck --repair || px fsck
+	is_rescued
+}
+test_a_rescue_with_survivors_of_both_versions() {
+	local node
+	afresh
+	PAXFS=$RELEASE store_up 5 2
+	px balance --replicas 5 --wait
+	all_on 1,2,3,4,5
+	roll "$PAXFS" 1
+	cp -r "$SOURCES/packaging/init" "$MNT"
+	px scrub --wait # all copies have caught up
+	for node in 3 4 5; do kill_node $node; done
+	px rescue --dead 3,4,5 --yes
+	soon all_on 1,2
+	is_rescued
 }
 test_killed_with_a_full_log() {
 	local written

@@ -216,6 +216,27 @@ test_an_interrupted_start_can_be_repeated() {
 			$(sed -n "$(($(wc -l <"$T/points") * at / 5))p" "$T/points")
 	done
 }
+has_level_8() { "$PAXFS" upgrade -e "$1" -o json | jq -e '.level >= 8'; }
+test_a_killed_init_reaches_level_8_when_repeated() {
+	local nth=0 status=137 node at
+	trap 'kill $node 2>/dev/null || true' EXIT
+	while [ $status = 137 ]; do
+		: >"$T/address"
+		"$PAXFS" node --id 1 --listen 127.0.0.1:0 --data "$T/blank" --ready-fd 9 9>"$T/address" 3>&- &
+		node=$!
+		until_true 60 test -s "$T/address"
+		at=$(<"$T/address") status=0
+		strace -o /dev/null -e trace=write,writev -e "inject=write,writev:signal=KILL:when=$((++nth))" \
+			"$PAXFS" init -e "$at" --groups 1 -t 60 || status=$?
+		"$PAXFS" init -e "$at" --groups 1 -t 60
+		until_true 30 has_level_8 "$at" || die "after a kill at write $nth"
+		kill $node
+		wait $node
+		rm -r "$T/blank"
+	done
+	note "it was killed $((nth - 1)) times"
+	[[ $status = 0 && $nth -gt 5 ]]
+}
 # A stopping node no longer answers, but its process lasts for a while. Here, tail plays that process.
 test_up_starts_a_node_that_was_just_stopping() {
 	local data=$T/stopping node pid up

@@ -143,7 +143,8 @@ static bool is_raised(const struct kv_answer *a)
 int kv__floor_check_join(struct kv_node *n, const char *addresses, struct msg *m)
 {
 	struct asker asker = {.transport.call = call, .loop = n->loop, .guard = kv_node_guard(n)};
-	const struct kv_question report = {&asker.transport, KV_REPORT}, map = {&asker.transport, KV_MAP};
+	const struct kv_question report = {.transport = &asker.transport, .type = KV_REPORT};
+	const struct kv_question map = {.transport = &asker.transport, .type = KV_MAP};
 	char address[ADDRESS_SIZE_MAX];
 	struct kv_layout layout = {};
 	struct kv_answer a = {};

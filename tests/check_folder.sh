@@ -36,7 +36,7 @@ add() { # add PATTERN...: test binaries, below tests/ and without _test.c
 choose_binaries() {
 	case $folder in
 	admin | libpaxfs) ;;
-	admin/mirror) add unit/admin/admin_mirror_decide scenario/admin_mirror ;;
+	admin/mirror) add unit/admin/admin_mirror_decide scenario/admin_mirror scenario/admin_promotion ;;
 	consensus) add '@(unit/consensus|paper|scenario)/consensus_*' ;;
 	@(fs|txn|wal)?(/*)) add "scenario/${folder%%/*}_*" "unit/${folder%%/*}/*" ;;
 	kv) add 'unit/kv/*' 'unit/kv/@(client|catalog|node|replica)/*' ;;

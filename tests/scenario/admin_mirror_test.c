@@ -6,7 +6,6 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/fiber_cond.h"
-#include "fs/fs_internal.h"
 #include "kv/catalog/snap_internal.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_guest.h"
@@ -643,45 +642,6 @@ static void copy_small_records(void)
 	CHECK_TRUE(env_mono_ns(fiber_env()) - begin_ns > 350 * NS_PER_MS); /* 8/16 s, less a burst */
 }
 
-/* The step has version 2, but a counter of version 3. Returns the version after a promotion. */
-static uint32_t promote_with_inode(uint64_t counter)
-{
-	struct mirror mi = new_mirror();
-	struct fs_key inodes, inode;
-	struct fs_backend b;
-	struct txn_result r;
-	struct txn_mini m;
-	uint32_t version = 0;
-
-	fs_backend_kv(&b, source, fiber_env(), fiber_sched_self());
-	CHECK_OK(fs_format(&b, &(struct fs_cred){0}));
-	fs__meta_key(&inodes, KV_KEY_INODES);
-	fs__key_inode(&inode, fs__number(7, counter));
-	txn_mini_init(&m);
-	txn_result_init(&r);
-	txn_max(&m, fs__key_slice(&inodes), FS_F_COUNTER, FS_COUNTER_STEP + 5000);
-	txn_put(&m, fs__key_slice(&inode), slice_str("x"));
-	CHECK_OK(txn_exec(kv_client_executor(source), &m, &r));
-	txn_result_release(&r);
-	txn_mini_release(&m);
-	CHECK_OK(mirror_step(&mi, &why));
-	CHECK_OK(mirror_promote(&mi, &(struct mirror_promotion){.force = true}, &why));
-	mirror_close(&mi);
-	fs_backend_kv(&b, standby, fiber_env(), fiber_sched_self());
-	CHECK_OK(fs_read_version(&b, &version, &why));
-	return version;
-}
-
-static void promote_a_raised_counter(void)
-{
-	CHECK_U64_EQ(promote_with_inode(4000), 3);
-}
-
-static void promote_a_used_counter(void)
-{
-	CHECK_U64_EQ(promote_with_inode(FS_COUNTER_STEP + 4000), 2);
-}
-
 /* ---- two stores ---- */
 
 static void init_site(struct kvf *f)
@@ -788,12 +748,6 @@ static void withheld_pages_arrive_and_verify_keeps_its_rate(void)
 	with_two_stores(copy_small_records);
 }
 
-static void a_promotion_raises_the_version_only_if_no_inode_needs_2(void)
-{
-	with_two_stores(promote_a_raised_counter);
-	with_two_stores(promote_a_used_counter);
-}
-
 static const struct check_test tests[] = {
 	CHECK_TEST(no_death_shows_half_a_step),
 	CHECK_TEST(withheld_pages_arrive_and_verify_keeps_its_rate),
@@ -807,7 +761,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(images_of_different_moments_leave_no_hole),
 	CHECK_TEST(a_new_writer_finds_stray_keys),
 	CHECK_TEST(a_committed_step_is_not_resumed),
-	CHECK_TEST(a_promotion_raises_the_version_only_if_no_inode_needs_2),
 };
 
 /* Each case starts two stores, so `make test` has time for only the first two. */

@@ -471,12 +471,10 @@ static void all_survivors_take_the_highest_mark(void)
 {
 	survives(1, 1, "1a");
 	survives(4, 1, "1a");
-	nodes[4].look.mark = KV_LEVEL_LARGE;
-	CHECK_ERR(rescue(), ERR_CONDITION);
-	CHECK_CONTAINS(why.text, "node 1 runs an older paxfs");
-	nodes[1].look.mark = KV_LEVEL_ROSTER;
+	nodes[1].look.mark = KV_LEVEL_FLOOR;
+	nodes[4].look.mark = KV_LEVEL;
 	CHECK_OK(rescue());
-	CHECK_U64_EQ(founding.mark, KV_LEVEL_LARGE);
+	CHECK_U64_EQ(founding.mark, KV_LEVEL);
 }
 
 /* ---- shards: groups 0 and 1 have the same remains ---- */

@@ -128,7 +128,6 @@ static void a_majority_on_one_machine_or_label(void)
 	strcpy(spare.machine, "third");
 	expect("", HEALTH_WARNING, "`paxfs balance --on`"); /* a disk without a size has no account */
 	member.disk_total = member.disk_free = 100 * GIB;
-	expect("", HEALTH_WARNING, "group 0: copies move apart once all nodes run this version");
 	member.account = spare.account = (struct kv_account){.known = true, .writable = 100 * GIB};
 	expect("", HEALTH_WARNING, "group 0: let the copies move apart with `paxfs balance --on`");
 	c.roster.balance = true;

@@ -77,6 +77,7 @@ make_standby() { # killed in its second step, whose files the source then delete
 }
 pack() { # pack NAME PARENT DIR
 	rm -f "$2/$3"/*.log "$2/$3"/*.pid "$2/$3"/n1/engine/LOG*
+	dig_holes "$2/$3"
 	tar -C "$2" --sort=name --owner=0 --group=0 --numeric-owner -S -cf - "$3" | xz -9e >"$here/$1.tar.xz"
 	ls -l "$here/$1.tar.xz"
 }

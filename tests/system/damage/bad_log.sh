@@ -2,6 +2,8 @@
 # Damage to the log and the small files: a start or a scrub heals it, or the node names its replacement.
 # shellcheck source=tests/system/lib/elastic_lib.sh
 . "$(dirname "$0")/../lib/elastic_lib.sh"
+# shellcheck source=tests/stores/nodes.sh
+. "$STORES/nodes.sh"
 CLEANUP=fault_cleanup
 
 # shellcheck disable=SC2016 # Perl's variables
@@ -15,20 +17,16 @@ spoil() { # spoil N TEXT BITS: flips these bits wherever the log has TEXT
 }
 says() { grep -qE -- "$2" "$T/data/n$1.log" || die "node $1 does not say: $2"; }
 
-test_a_bit_in_a_log_of_the_last_release() {
-	PAXFS=$LEVEL5 found 1 1
-	px put kept APPLIED-LONG-AGO
-	node_kill 1 TERM
+test_a_bit_in_a_log_of_0_5_0() {
+	unpack_nodes stopped-0.5.0
 	spoil 1 APPLIED-LONG-AGO 1
 	serve 1
 	says 1 'wal is written anew'
-	node_kill 1 TERM
-	PAXFS=$LEVEL5 serve 1
 	[ "$(px get kept)" = APPLIED-LONG-AGO ]
 }
-test_copies_before_the_upgrade_is_finished() {
-	node_kill 1 TERM
-	mv "$T/data/n1/peers" "$T/peers" # the last release has outdated its copy
+test_copies_that_0_5_0_has_outdated() {
+	unpack_nodes returned-0.5.0
+	mv "$T/data/n1/peers" "$T/peers"
 	exits 1 'peers does not exist.*restore a backup' px node --data "$T/data/n1" --listen "$(at 1)"
 	mv "$T/peers" "$T/data/n1/peers"
 	serve 1
@@ -131,19 +129,12 @@ test_the_replacement() {
 	soon px scrub --wait
 	[ "$(px get kept)" = APPLIED-LONG-AGO ]
 }
-test_a_replacement_that_a_release_has_begun() {
-	clear_away
-	PAXFS=$LEVEL6 found 3 1
-	px put kept value
-	node_kill 3
-	rm -r "$T/data/n3/log"
-	touch "$T/data/n3/replace"
-	exits 137 '' strace -o /dev/null -e 'inject=/^renameat:signal=KILL:when=6' \
-		"$LEVEL6" node --id 3 --data "$T/data/n3" --listen "$(at 3)"
-	[ "$(find "$T/data/n3/replaced.tmp" -mindepth 1 -maxdepth 1 | wc -l)" -gt 1 ]
+test_a_replacement_that_0_6_0_has_begun() {
+	unpack_nodes replacing-0.6.0
+	for n in 1 2; do serve $n; done
 	serve 3 --id 3
 	soon all_on 1,2,4
 	ls "$T"/data/n3/replaced/{node,cluster,key,engine/CURRENT}
-	[ "$(px get kept)" = value ]
+	[ "$(px get key)" = value ]
 }
 run_tests

@@ -4,6 +4,8 @@
 . "$(dirname "$0")/../lib/elastic_lib.sh"
 # shellcheck source=tests/system/lib/page_lib.sh
 . "$(dirname "$0")/../lib/page_lib.sh"
+# shellcheck source=tests/stores/nodes.sh
+. "$STORES/nodes.sh"
 CLEANUP=fault_cleanup
 
 lose() { # lose HOW NODE...: their copies of group 1 lose the same key; all logs begin anew
@@ -108,33 +110,12 @@ third_copy_is_kept() {
 	soon px groups lead 1 3
 	[ "$(px get key)" = value ]
 }
-old_store_loses() { # old_store_loses NODE...: leaves all nodes stopped
-	clear_away
-	PAXFS=$LEVEL4 found 3 1
-	px put key value
-	soon px scrub --wait # all copies have the key
-	for n in 1 2 3; do node_kill $n TERM; done
-	for n in "$@"; do "$PROG/diverge" "$T/data/n$n" 1 old; done
+old_store_loses() { # old_store_loses NAME NODE...: their copies of group 1 lose the key; all nodes are stopped
+	local n
+	unpack_nodes "$1"
+	for n in "${@:2}"; do "$PROG/diverge" "$T/data/n$n" 1 old; done
 }
-test_an_old_leader_replaces_no_whole_copy() {
-	old_store_loses 1 2
-	for n in 1 2; do PAXFS=$LEVEL4 serve $n; done
-	serve 3
-	soon px groups lead 1 1
-	px scrub
-	soon logs 1 'node 3 differs from the majority; it stops'
-	soon px groups lead 1 3
-	[ "$(px get key)" = value ]
-	never_logs 3 'this replica is damaged'
-}
-test_short_copies_of_the_last_release_replace_no_whole_one() {
-	old_store_loses 1 2
-	for n in 1 2 3; do serve $n; done
-	soon all_serving
-	third_copy_is_kept
-	px upgrade --finish
-	soon exits 1 '6 of 6 copies are counted, 5 confirmed' px scrub --status
-	third_copy_is_kept
+the_third_copy_mends_the_others() {
 	px groups members 1 3
 	soon px groups members 1 1,2,3
 	for n in 1 2; do
@@ -142,10 +123,30 @@ test_short_copies_of_the_last_release_replace_no_whole_one() {
 		nothing_is_lost
 	done
 }
+test_short_copies_of_0_4_0_replace_no_whole_one() {
+	old_store_loses stopped-0.4.0 1 2
+	for n in 1 2 3; do serve $n; done
+	soon exits 1 '6 of 6 copies are counted, 5 confirmed' px scrub --status
+	third_copy_is_kept
+	the_third_copy_mends_the_others
+}
+# The old program has left the balancer on, and amid the move that drops the only whole copy.
+test_a_drain_of_0_4_0_drops_no_whole_copy() {
+	old_store_loses draining-0.4.0 1 2
+	for n in 1 2 3 4; do serve $n; done
+	soon holds groups '.groups[1].move == "steady"'
+	holds groups '.groups[1].members == [1, 2, 3]'
+	soon is_at_level_8
+	soon exits 1 'node 3 differs from the majority' px scrub --status
+	soon exits 124 'node 3 waits: copies of group 1 differ' timeout 5 "$PAXFS" nodes drain 3 --wait
+	never_logs 3 'its replica on this node is deleted'
+	px nodes resume 3
+	third_copy_is_kept
+}
 test_the_check_of_the_release_notes() {
-	old_store_loses 1 2
+	old_store_loses stopped-0.4.0 1 2
 	for n in 1 2 3; do serve $n --scrub-interval 0; done
-	soon all_serving
+	soon is_at_level_8
 	cd "$T"
 	type_page reference/release-notes 'Check your data' '[12]'
 	grep ' 1 problems' "$T/said"
@@ -158,7 +159,7 @@ test_the_check_of_the_release_notes() {
 	nothing_is_lost
 }
 test_a_kept_copy_moves_only_when_its_node_is_given_up() {
-	old_store_loses 1 2
+	old_store_loses stopped-0.4.0 1 2
 	for n in 1 2 3; do serve $n; done
 	soon all_serving
 	px balance --off
@@ -173,7 +174,7 @@ test_a_kept_copy_moves_only_when_its_node_is_given_up() {
 	soon holds groups '.groups[1].members == [1, 2, 4]'
 }
 test_a_new_scrub_does_not_hide_the_damage() {
-	old_store_loses 1 2
+	old_store_loses stopped-0.4.0 1 2
 	for n in 1 2 3; do serve $n; done
 	soon all_serving
 	head -c 4M /dev/urandom | px put ballast
@@ -182,14 +183,12 @@ test_a_new_scrub_does_not_hide_the_damage() {
 	for n in 1 2 3; do serve $n --scrub-rate 64K; done
 	soon all_serving
 	px scrub
-	exits 1 'left +damaged +by +the +last +scrub' px scrub --status
+	exits 1 'node 3 differs.*NOT repaired .last scrub.*still +run; +1 +copy +is +still +damaged' px scrub --status
 }
 test_a_kept_short_copy_stays_after_its_count() {
-	old_store_loses 2
+	old_store_loses stopped-0.4.0 2
 	for n in 1 2 3; do serve $n; done
 	soon all_serving
-	exits 1 'node 2 differs from the majority: NOT repaired' px scrub --wait -t 60
-	px upgrade --finish
 	soon exits 1 '6 of 6 copies are counted, 5 confirmed' px scrub --status
 	exits 1 'node 2 differs from the majority: NOT repaired' px scrub --wait -t 60
 	px groups discard 1 2 --yes

@@ -2,6 +2,8 @@
 # paxfs backup and paxfs restore: a chain into a store of another shape, two tars, bad archives, interruptions.
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
+# shellcheck source=tests/stores/tree.sh
+. "$STORES/tree.sh"
 
 OTHER=$T/other
 export TMPDIR=$T LC_ALL=C
@@ -39,8 +41,8 @@ same() { diff -a <(describe "$1") <(describe "$2"); }
 test_start() {
 	for tool in bsdtar zstd; do command -v $tool || die "$tool is missing: run ./deps.sh"; done
 	! ldd "$PAXFS" | grep libarchive || die "libarchive is linked, which slows the start of every command"
-	for_releases local_store "$OTHER/data" --mount "$OTHER/mnt" --nodes 1 --groups 2 &
-	for_releases store_up 3 4
+	"$PAXFS" local up --data "$OTHER/data" --mount "$OTHER/mnt" --nodes 1 --groups 2 &
+	store_up 3 4
 	wait $!
 	cd "$MNT"
 	mkdir -p acl/heir "d/$(printf 'long%.0s' {1..60})/deep"
@@ -334,28 +336,33 @@ test_a_damaged_manifest_costs_nothing() {
 	done
 }
 
-test_archives_of_the_release() {
-	local old=$RELEASES_DIR/564c833a/paxfs
+restores_as_listed() { # restores_as_listed VERSION ARCHIVE...
+	restore "${@:2}" --into released
+	list_tree "$OTHER/mnt/released" | diff -a "$1/list" -
+	rm -r "$OTHER/mnt/released"
+}
+test_archives_of_the_releases() { # old_clusters.sh uses them as bases
+	mkdir "$T/released"
+	cd "$T/released"
+	tar -xJf "$STORES/archives.tar.xz" --exclude data
+	for version in 0.{3,4,5}.0; do
+		"$PAXFS" backup --verify $version/{full,next}.tar
+		restores_as_listed $version <(gzip -1 <$version/full.tar) $version/next.tar
+		restore $version/{full,next}.tar --path many/numbers.too --into link.$version
+		seq 15000 | cmp - "$OTHER/mnt/link.$version"
+	done
+	for version in 0.{4,5}.0; do
+		restores_as_listed $version 0.3.0/{full,next}.tar $version/mixed.tar
+		restore $version/docs.tar.zst --into part.$version
+		diff <(cd "$OTHER/mnt/part.$version" && grep -r . | sort) <(printf 'er/moved:3\nshort:short\n')
+	done
+	STATUS=4 refused 'omits a directory whose path exceeds' restore 0.5.0/omits.tar --into omits
+	grep -x short "$OTHER/mnt/omits/short"
 
-	export_store
-	cd "$T"
-	"$old" backup old0
-	echo newer >"$MNT/hurt/new"
-	"$old" backup old1 --base old0
-	echo newest >"$MNT/hurt/z"
-	"$PAXFS" backup old2 --base old1 2>&1 | grep 'no record of old1'
-	restore <(gzip -1 <old0) old{1,2} --into released
-	same "$MNT" "$OTHER/mnt/released"
-	restore old{0,1} --path hurt/link --into hurt.link
-	cmp "$MNT/hurt/a" "$OTHER/mnt/hurt.link"
-	spoil old1 newer
-	refused "possibly damaged file .*: hurt/new$" restore old0 bad --path hurt --skip-damaged
-	cp "$MNT/hurt/z" "$OTHER/mnt/hurt"
-	lacks hurt new
-	"$old" backup old3 --base old2
-	PAXFS=$old restore old{0..3} --into by_release
-	same "$MNT" "$OTHER/mnt/by_release"
-	refused "needs a newer paxfs" "$old" backup --verify hurt0
+	spoil 0.3.0/next.tar 'new in 0.3.0' # that version has no checksum for each file
+	refused "possibly damaged file .*: docs/0.3.0$" restore 0.3.0/full.tar bad --path docs --into rest --skip-damaged
+	[ ! -e "$OTHER/mnt/rest/0.3.0" ]
+	seq 15000 | cmp - "$OTHER/mnt/rest/numbers"
 }
 
 test_a_deep_directory_is_omitted_and_reported() {
@@ -389,11 +396,6 @@ test_a_deep_directory_is_omitted_and_reported() {
 	"$PAXFS" backup --verify deep{0..3} | grep 'deep2: .*INCOMPLETE'
 	restore deep{0..3} --into homes/whole
 	diff -r "$MNT/homes" "$OTHER/mnt/homes/whole"
-}
-
-test_the_release_refuses_an_archive_with_omissions() {
-	cd "$T"
-	refused "needs a newer paxfs" "$RELEASES_DIR/11f7e6d7/paxfs" backup --verify deep1
 }
 
 stalled_backup() { # its reader takes one byte and no more: sets pid

@@ -38,8 +38,8 @@ static int check_nodes(const struct kv_steward *s, uint32_t level, struct msg *m
 				       n->id, level);
 		if (!report && !s->nodes[n->id].passed_over)
 			return msg_set(m, refusal,
-				       "node %u is down: start it with this version, or add --without %u",
-				       n->id, n->id);
+				       "node %u is down: start it with this version, or add "
+				       "--without %u", n->id, n->id);
 	}
 	return check_majorities(s, m) != 0 ? refusal : 0;
 }

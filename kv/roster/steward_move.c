@@ -139,7 +139,8 @@ static bool is_hopeless(struct kv_steward *s, const struct kv_roster *next, uint
 	struct msg m;
 
 	if (kv_kept_predates_tallies(&s->survey, next, group)) {
-		steward__note(s, "group=%u: the move is undone: the copies must be compared first", group);
+		steward__note(s, "group=%u: the move is undone: the copies must be compared first",
+			      group);
 		return true;
 	}
 	if (kv_kept_check(&s->survey, next, group, &g->target, &m) == ERR_CONDITION) {

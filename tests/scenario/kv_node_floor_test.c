@@ -127,8 +127,10 @@ static void answer(int fd, const struct net_frame *call, uint32_t level, const u
 	close(listener);
 	while ((got = read(fd, bytes, sizeof(bytes))) > 0) {
 		buf_add(&in, bytes, (size_t)got);
-		for (; (used = net_frame_parse(buf_slice(&in), &call)) > 0; buf_consume(&in, (size_t)used))
+		while ((used = net_frame_parse(buf_slice(&in), &call)) > 0) {
 			answer(fd, &call, level, cluster);
+			buf_consume(&in, (size_t)used);
+		}
 	}
 	_exit(0);
 }

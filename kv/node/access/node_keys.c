@@ -110,8 +110,10 @@ static struct net_badge *badge_of(const struct kv_keyfile *keys)
 struct net_badge *kv__keys_stored_badge(const struct kv_node *n)
 {
 	struct kv_keyfile keys = {};
-	struct net_badge *badge = is_closed(n) && read_keys(n, &keys, NULL) == 0 ? badge_of(&keys) : NULL;
+	struct net_badge *badge = NULL;
 
+	if (is_closed(n) && read_keys(n, &keys, NULL) == 0)
+		badge = badge_of(&keys);
 	kv_keyfile_release(&keys);
 	return badge;
 }

@@ -51,7 +51,8 @@ static bool is_below_floor(const struct kv_answer *a, const struct kv_layout *la
 	level = dec_u32(&d);
 	(void)dec_u64(&d);
 	dec_exactly(&d, cluster, sizeof(cluster));
-	return !d.err && level < KV_LEVEL_FLOOR && memcmp(cluster, layout->cluster, sizeof(cluster)) == 0;
+	return !d.err && level < KV_LEVEL_FLOOR &&
+	       memcmp(cluster, layout->cluster, sizeof(cluster)) == 0;
 }
 
 /* From a fiber of the asker's loop. */
@@ -102,7 +103,8 @@ static void check_main(void *arg)
 int kv__floor_check(struct kv_node *n, struct msg *m)
 {
 	struct net_guard guard = {}; /* it trusts anybody: a false answer can only refuse this start */
-	struct check c = {.asker = {.transport.call = call, .guard = &guard}, .layout = &n->layout, .m = m};
+	struct check c = {
+		.asker = {.transport.call = call, .guard = &guard}, .layout = &n->layout, .m = m};
 	struct net_badge *badge;
 	int err;
 

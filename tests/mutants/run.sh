@@ -77,10 +77,8 @@ field() { # field PATCH KEY
 	sed -n "/^--- /q; 2,\$s/^$2: //p" "$1"
 }
 
-# simulate PROGRAM OPTION...: the first generation is the cheapest, and a patch may name another.
-simulate() {
-	timeout --signal=KILL "$LIMIT" "$tree/$1" --quiet --first --jobs "$SIM_JOBS" --limit 60 \
-		--generation 1 "${@:2}"
+simulate() { # simulate PROGRAM OPTION...
+	timeout --signal=KILL "$LIMIT" "$tree/$1" --quiet --first --jobs "$SIM_JOBS" --limit 60 "${@:2}"
 }
 
 # A seed that runs out of time has no verdict: a judge may merely be slow.

@@ -32,8 +32,8 @@ check_list() {
 	while read -r mark rest; do
 		if ! grep -qxF -- "$mark" <<<"$marks"; then
 			fail "$LIST: $mark is no coverage mark of the product"
-		elif [[ ! $rest =~ ^[0-9]+\ --generation\  ]]; then
-			fail "$LIST: a seed and --generation must follow $mark"
+		elif [[ ! $rest =~ ^[0-9]+(\ |$) ]]; then
+			fail "$LIST: a seed must follow $mark"
 		fi
 	done < <(lines)
 	for mark in $marks; do

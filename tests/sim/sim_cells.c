@@ -5,7 +5,6 @@
 #include "cell/cell_internal.h"
 #include "kv/engine/engine_cells.h"
 #include "kv/node/node_internal.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/world/sim_disk.h"
 #include "txn/machine/tsm_pages.h"
@@ -54,14 +53,10 @@ static bool draw_late(void)
 SIM_WRAP(int, cell_store_open, (const struct cell_config *cfg, struct cell_store **out, struct msg *m))
 {
 	struct cell_config own = *cfg;
-	int err;
 
-	own.is_late = own.inline_io = sim_draws(SIM_GEN_LATE_CELLS) && draw_late();
+	own.is_late = own.inline_io = draw_late();
 	sim_disk_set_late(own.device, own.is_late);
-	err = __real_cell_store_open(&own, out, m);
-	if (!err && !sim_draws(SIM_GEN_LATE_CELLS))
-		(*out)->wide_run = CELL_LONG_RUN;
-	return err;
+	return __real_cell_store_open(&own, out, m);
 }
 
 /* Each start draws whether its disk counts as slow from the beginning, or by its syncs. */
@@ -71,9 +66,7 @@ SIM_WRAP(int, wal_open,
 {
 	struct wal_config own = *cfg;
 
-	if (!sim_draws(SIM_GEN_NEAR))
-		own.slow_ns = UINT64_MAX;
-	else if (sim_chance(600000))
+	if (sim_chance(600000))
 		own.slow_ns = WAL_SLOW_ALWAYS;
 	return __real_wal_open(&own, replay, ctx, out, m);
 }
@@ -92,11 +85,8 @@ SIM_WRAP(int, cell_items_settle,
 SIM_WRAP(struct cell_origin, cell_origin_of, (struct slice key))
 {
 	static uint64_t blocks[4];
-	uint64_t file;
+	uint64_t file = sim_below(4);
 
-	if (!sim_draws(SIM_GEN_LATE_CELLS))
-		return (struct cell_origin){0};
-	file = sim_below(4);
 	return file ? (struct cell_origin){file, 32 + blocks[file]++ % 64} : __real_cell_origin_of(key);
 }
 
@@ -104,18 +94,6 @@ SIM_WRAP(struct cell_origin, cell_origin_of, (struct slice key))
 SIM_WRAP(bool, cell__note_set, (struct cell_store * s, const struct cell_source *from))
 {
 	return __real_cell__note_set(s, from) || from->count % 4 != 3;
-}
-
-/* Earlier generations keep their schedules: their transfers and shard moves get no cells. */
-SIM_WRAP(uint32_t, engine_chunk_blocks, (struct slice chunk, uint32_t *offsets, uint32_t max))
-{
-	return sim_draws(SIM_GEN_PATCHES) ? __real_engine_chunk_blocks(chunk, offsets, max) : 0;
-}
-
-SIM_WRAP(void, tsm_command_imports, (struct slice command, tsm_import_fn *fn, void *ctx))
-{
-	if (sim_draws(SIM_GEN_PATCHES))
-		__real_tsm_command_imports(command, fn, ctx);
 }
 
 SIM_WRAP(void, engine__staged_put, (struct engine_group * g, struct engine_pos pos, struct slice v))

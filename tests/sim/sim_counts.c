@@ -2,7 +2,6 @@
 
 #include "kv/engine/engine_cells.h"
 #include "kv/node/node_internal.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/sim_watch.h"
@@ -17,19 +16,6 @@ static bool has_cold_rot(void)
 	const struct sim_node *n = sim_self() ? sim_self()->user : NULL;
 
 	return n && n->cold_rot;
-}
-
-SIM_WRAP(void, kv__tally_tend, (struct kv_node * n))
-{
-	if (sim_draws(SIM_GEN_PATCHES))
-		__real_kv__tally_tend(n);
-}
-
-/* A node that counts nothing has no tally for which a move could wait. */
-SIM_WRAP(void, kv__copy_report, (const struct node_group *g, struct kv_group_report *out))
-{
-	__real_kv__copy_report(g, out);
-	out->unconfirmed &= sim_draws(SIM_GEN_PATCHES);
 }
 
 /* ---- short scans ---- */
@@ -105,7 +91,7 @@ static bool all_trust(void)
 
 void sim_counts_await(void)
 {
-	if (sim_draws(SIM_GEN_PATCHES) && sim_level_in_force() >= KV_LEVEL_TALLY_VOTES && !all_trust() &&
+	if (sim_level_in_force() >= KV_LEVEL_TALLY_VOTES && !all_trust() &&
 	    !sim_run_until(all_trust, TRUST_MAX_NS))
 		sim_violation("a sound replica has no trusted tally");
 }

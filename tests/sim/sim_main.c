@@ -32,7 +32,7 @@ struct options {
 	unsigned jobs;
 	unsigned limit_s; /* of processor time for one seed */
 	bool quiet, twice, first_only, all_steps, all_kinds, marks;
-	struct msg replay; /* the options that shape a run, except the generation */
+	struct msg replay; /* the options that shape a run */
 	struct sim_swarm_options swarm;
 };
 
@@ -90,7 +90,6 @@ static void usage(FILE *f)
 	      "      --snapshots    admins take them (default: in half of the seeds)\n"
 	      "      --shards       operators move them (default: likewise)\n"
 	      "      --cells        disks have them, and a client writes whole blocks (likewise)\n"
-	      "      --generation N draws only the features up to N (default: all); ? lists them\n"
 	      "      --all-kinds    fails if the seeds lack a kind of load or fault (default: "
 	      "from\n"
 	      "                     100 seeds on, unless an option shapes the runs)\n"
@@ -203,19 +202,6 @@ static enum sim_attack attack(const char *text)
 	exit(2);
 }
 
-static enum sim_generation generation(const char *text)
-{
-	uint64_t n = strcmp(text, "?") == 0 ? 0 : number("--generation", text);
-
-	if (n >= SIM_GEN_FIRST && n < SIM_GEN_END)
-		return (enum sim_generation)n;
-	fputs("paxfs-sim: --generation takes one of these numbers; each adds features:\n", stderr);
-#define X(name, adds) fprintf(stderr, "  %2d  %s\n", SIM_GEN_##name, adds);
-	SIM_GENERATIONS(X)
-#undef X
-	exit(2);
-}
-
 enum {
 	FRESH = 256,
 	HOURS,
@@ -234,7 +220,6 @@ enum {
 	SHARDS,
 	ALL_STEPS,
 	ALL_KINDS,
-	GENERATION,
 	DISKS,
 	PATCHES,
 	CELLS
@@ -266,7 +251,6 @@ static const struct option longs[] = {{"seed", required_argument, NULL, 's'},
 				      {"cells", no_argument, NULL, CELLS},
 				      {"patches", no_argument, NULL, PATCHES},
 				      {"all-kinds", no_argument, NULL, ALL_KINDS},
-				      {"generation", required_argument, NULL, GENERATION},
 				      {0}};
 
 static void parse_shape(int c, struct options *o)
@@ -321,7 +305,6 @@ static void parse(int argc, char **argv, struct options *o)
 	int c, at = 0;
 
 	*o = (struct options){.first = 1, .count = 20, .jobs = 1, .limit_s = 300};
-	o->swarm.generation = SIM_GEN_END - 1;
 	while ((c = getopt_long(argc, argv, "s:f:n:j:tqh", longs, &at)) != -1) {
 		switch (c) {
 		case 's':
@@ -361,9 +344,6 @@ static void parse(int argc, char **argv, struct options *o)
 			break;
 		case ALL_KINDS:
 			o->all_kinds = true;
-			break;
-		case GENERATION:
-			o->swarm.generation = generation(optarg);
 			break;
 		case LIMIT:
 			o->limit_s = (unsigned)number("--limit", optarg);
@@ -467,9 +447,8 @@ static void add(struct totals *t, const struct sim_result *r)
 
 static void print_failure(const struct options *o, unsigned long long seed, const char *how)
 {
-	printf("seed %llu: FAILED at commit %s; replay: %s --seed %llu --generation %d%s %s\n",
-	       seed, SIM_COMMIT, program_invocation_name, seed, (int)o->swarm.generation,
-	       o->replay.text, how);
+	printf("seed %llu: FAILED at commit %s; replay: %s --seed %llu%s %s\n", seed, SIM_COMMIT,
+	       program_invocation_name, seed, o->replay.text, how);
 }
 
 static bool take(const struct options *o, struct totals *t, struct child *c, int status)
@@ -580,16 +559,12 @@ static const char *const fsync_texts[] = {
 };
 
 /* Returns how many kinds of events the seeds have not reached. */
-static unsigned complain_of_claims(const struct sim_result *s, enum sim_generation generation)
+static unsigned complain_of_claims(const struct sim_result *s)
 {
 	unsigned missing = 0;
 
 	for (unsigned i = 0; i <= SIM_FSYNC_BLIND; i++) {
-		if (s->fsync[i] || (i >= SIM_FSYNC_DEFERS && !s->fsync[SIM_FSYNC_DEFERS]))
-			continue;
-		if (i >= SIM_FSYNC_REAPED && !s->fsync[SIM_FSYNC_PARTS]) /* an old generation */
-			continue;
-		if (i == SIM_FSYNC_LOCKS_KEPT && generation < SIM_GEN_LOCK_DEFERRALS)
+		if (s->fsync[i])
 			continue;
 		printf("FAILED: no %s\n", fsync_texts[i]);
 		missing++;
@@ -669,7 +644,7 @@ static void print_totals(const struct totals *t, double took)
 
 static bool owes_all_kinds(const struct options *o, const struct totals *t)
 {
-	bool shaped = o->replay.text[0] || o->swarm.generation != SIM_GEN_END - 1;
+	bool shaped = o->replay.text[0] != 0;
 
 	return o->all_kinds || (!shaped && !o->twice && t->passed >= SIM_LARGE_BATCH);
 }
@@ -699,7 +674,7 @@ int main(int argc, char **argv)
 	run_all(&o, &t, begin);
 	t.failed += sim_space_complain(t.sum.faults);
 	if (o.all_steps && o.swarm.load == SIM_LOAD_FSYNC)
-		t.failed += complain_of_claims(&t.sum, o.swarm.generation);
+		t.failed += complain_of_claims(&t.sum);
 	else if (o.all_steps && o.swarm.patches)
 		t.failed += complain_of_patches(&t.sum);
 	else if (o.all_steps && o.swarm.cells)

@@ -6,7 +6,6 @@
 #include "kv/replica/apply.h"
 #include "tests/sim/faults/sim_nemesis.h"
 #include "tests/sim/faults/sim_traps.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
 
 struct state {
@@ -80,7 +79,7 @@ SIM_WRAP(int, engine_patch_decide, (struct engine_group *g, uint64_t slot))
 	err = __real_engine_patch_decide(g, slot);
 	if (engine_patch_stage(g) != ENGINE_MOVING)
 		*decided_of(g) = 0;
-	if (err || !sim_draws(SIM_GEN_PATCHES))
+	if (err)
 		return err;
 	if (sim_chance(100000))
 		sim_at(sim_now() + sim_below(5 * NS_PER_MS), strike, NULL);
@@ -94,7 +93,7 @@ SIM_WRAP(int, engine_patch_move, (struct engine_group *g, uint64_t budget))
 {
 	int err;
 
-	if (sim_draws(SIM_GEN_PATCHES) && !sim_thread_is_main()) {
+	if (!sim_thread_is_main()) {
 		budget = 1 + (budget >> sim_below(21));
 		sim_sleep(sim_below(2 * NS_PER_MS));
 	}
@@ -136,6 +135,6 @@ SIM_WRAP(void, engine_changes_limit, (struct engine *e, uint64_t bytes))
 	static uint64_t divisor;
 
 	if (!divisor)
-		divisor = sim_draws(SIM_GEN_PATCHES) && sim_chance(250000) ? 64u << sim_below(5) : 1;
+		divisor = sim_chance(250000) ? 64u << sim_below(5) : 1;
 	__real_engine_changes_limit(e, bytes / divisor);
 }

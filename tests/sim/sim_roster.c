@@ -10,7 +10,6 @@
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/faults/sim_traps.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_places.h"
 #include "tests/sim/workloads/sim_door.h"
@@ -235,7 +234,7 @@ bool sim_roster_may_miss(const struct sim_node *n)
 {
 	if (!n->damaged && sim_cluster.cfg.members_min == 1 && sim_shards_enabled())
 		return false; /* it may be chosen as the only founder of a group */
-	if (!n->damaged && sim_draws(SIM_GEN_PATCHES) && sim_door_bars_a_node())
+	if (!n->damaged && sim_door_bars_a_node())
 		return false; /* only a majority without that node can grant its token */
 	return n->damaged || !any_set(kv_members_have, sim_node_identity(n).id) ||
 	       sim_roster_may_damage(n);

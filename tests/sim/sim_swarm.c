@@ -44,13 +44,6 @@
 #define INSPECT_MAX_NS	(900 * NS_PER_S) /* sessions of mounts that died end meanwhile */
 #define LOOK_NS		(100 * NS_PER_MS)
 
-static enum sim_generation generation;
-
-bool sim_draws(enum sim_generation g)
-{
-	return generation >= g;
-}
-
 static uint64_t one_of(const uint64_t *list, size_t n)
 {
 	return list[sim_below(n)];
@@ -92,37 +85,30 @@ static void draw_load(struct sim_load_config *l, const struct sim_swarm_options 
 	l->bells = (uint32_t)ONE_OF(0, 1, 2, 4);
 }
 
-/* By the seed alone: runs of the key-value load are what they were before there was another. */
+/* By the seed alone, so that `--load` with the drawn kind changes no run. */
 static enum sim_load draw_kind(uint64_t seed, const struct sim_swarm_options *o)
 {
+	static const enum sim_load special[] = {SIM_LOAD_VIEWS, SIM_LOAD_CLOSE, SIM_LOAD_FSYNC};
+	static const enum sim_load plain[] = {SIM_LOAD_FS, SIM_LOAD_FS, SIM_LOAD_BOTH, SIM_LOAD_KV,
+					      SIM_LOAD_KV};
+	bool is_free = !o->attack && !o->has_door && !o->has_disks;
 	uint64_t h = (seed + 1) * 0x9e3779b97f4a7c15ull;
 
 	if (o->load != SIM_LOAD_DRAWN || o->profile == SIM_QUIET)
 		return o->load ? o->load : SIM_LOAD_KV;
-	if (sim_draws(SIM_GEN_GUARDED) && seed % 17 == 3 && !o->attack && !o->has_door && !o->has_disks)
+	if (is_free && seed % 11 == 0)
+		return SIM_LOAD_VOLUMES;
+	if (is_free && seed % 17 == 3)
 		return SIM_LOAD_GUARDED;
-	if (sim_draws(SIM_GEN_TRACKERS) && seed % 19 == 2 && !o->attack && !o->has_door && !o->has_disks)
+	if (is_free && seed % 19 == 2)
 		return SIM_LOAD_TRACKERS;
-	if (sim_draws(SIM_GEN_TENANT) && seed % 29 == 6 && !o->attack && !o->has_door && !o->has_disks)
+	if (is_free && seed % 29 == 6)
 		return SIM_LOAD_TENANT;
-	if (sim_draws(SIM_GEN_WRITER) && seed % 29 == 7 && !o->attack && !o->has_door &&
-	    !o->has_disks)
+	if (is_free && seed % 29 == 7)
 		return SIM_LOAD_WRITER;
-	if (sim_draws(SIM_GEN_VIEWS) && !o->attack && (h >> 42) % 5 == 0)
-		return SIM_LOAD_VIEWS;
-	if (sim_draws(SIM_GEN_CLOSE) && !o->attack && (h >> 42) % 5 == 1)
-		return SIM_LOAD_CLOSE;
-	if (sim_draws(SIM_GEN_MIXED) && !o->attack && (h >> 42) % 5 == 2)
-		return SIM_LOAD_FSYNC;
-	switch ((h ^ h >> 29) % 5) {
-	case 0:
-	case 1:
-		return SIM_LOAD_FS;
-	case 2:
-		return SIM_LOAD_BOTH;
-	default:
-		return SIM_LOAD_KV;
-	}
+	if (!o->attack && (h >> 42) % 5 < 3)
+		return special[(h >> 42) % 5];
+	return plain[(h ^ h >> 29) % 5];
 }
 
 static void draw_fs(struct sim_fs_config *f, enum sim_load kind, const struct sim_swarm_options *o)
@@ -210,7 +196,7 @@ static void draw_fsync(struct sim_cluster_config *c, struct sim_fs_config *f,
 	c->old_ppm = c->level_1_ppm = c->level_2_ppm = 0;
 	c->segment_bytes = 2 << 20; /* a batch must fit */
 	f->fsync = true;
-	f->defers = sim_draws(SIM_GEN_CELLS);
+	f->defers = true;
 	f->strikes = o->profile == SIM_SWARM && sim_chance(700000);
 	f->think_max_ns = f->fibers * ONE_OF(50, 150, 400) * NS_PER_MS;
 	f->locks /= 4; /* waits for them end the bursts */
@@ -238,12 +224,6 @@ static void draw_volumes(enum sim_load kind, struct sim_cluster_config *c, struc
 	*f = (struct sim_fs_config){0};
 }
 
-static bool has_volumes(uint64_t seed, const struct sim_swarm_options *o)
-{
-	return sim_draws(SIM_GEN_VOLUMES) && seed % 11 == 0 && !o->load && !o->attack &&
-	       !o->has_door && !o->has_disks && o->profile == SIM_SWARM;
-}
-
 /* By the seed alone, so that `--members fixed` changes no other run. */
 static bool members_change(uint64_t seed, const struct sim_swarm_options *o)
 {
@@ -259,10 +239,9 @@ static bool members_change(uint64_t seed, const struct sim_swarm_options *o)
 /* By the seed alone, so that `--door open` changes no other run. */
 static enum sim_door draw_door(uint64_t seed, const struct sim_swarm_options *o)
 {
-	if (o->has_door || o->attack || o->profile == SIM_QUIET || !sim_draws(SIM_GEN_VIEWS))
+	if (o->has_door || o->attack || o->profile == SIM_QUIET)
 		return o->door;
-	if (sim_draws(SIM_GEN_MIXED))
-		seed += seed / 3; /* seed % 3 also selects large commits */
+	seed += seed / 3; /* seed % 3 also selects large commits */
 	return (enum sim_door)(seed % 3);
 }
 
@@ -271,8 +250,7 @@ static void draw_disks(uint64_t seed, const struct sim_swarm_options *o, struct 
 {
 	static const enum sim_disks kinds[] = {SIM_DISKS_UNKNOWN, SIM_DISKS_HUGE, SIM_DISKS_HUGE,
 					       SIM_DISKS_SMALL};
-	bool drawn = !o->has_disks && sim_draws(SIM_GEN_SIZES) && o->profile == SIM_SWARM &&
-		     o->load != SIM_LOAD_LEASES;
+	bool drawn = !o->has_disks && o->profile == SIM_SWARM && o->load != SIM_LOAD_LEASES;
 
 	c->disks = drawn ? kinds[seed * 0x9e3779b97f4a7c15ull >> 32 & 3] : o->disks;
 	if (c->disks == SIM_DISKS_SMALL ? c->segment_bytes < 2 << 20 : c->disks && !c->segment_bytes)
@@ -292,9 +270,8 @@ static void draw_disks(uint64_t seed, const struct sim_swarm_options *o, struct 
 static void draw_cells(uint64_t seed, const struct sim_swarm_options *o,
 		       struct sim_cluster_config *c)
 {
-	c->cells =
-		o->cells || (sim_draws(SIM_GEN_CELLS) && o->profile == SIM_SWARM &&
-			     o->load != SIM_LOAD_LEASES && seed * 0x9e3779b97f4a7c15ull >> 37 & 1);
+	c->cells = o->cells || (o->profile == SIM_SWARM && o->load != SIM_LOAD_LEASES &&
+				seed * 0x9e3779b97f4a7c15ull >> 37 & 1);
 	if (!c->cells)
 		return;
 	c->level = KV_LEVEL;
@@ -312,15 +289,14 @@ static void draw_cells(uint64_t seed, const struct sim_swarm_options *o,
 
 static bool scrubs(uint64_t seed, const struct sim_swarm_options *o)
 {
-	return sim_draws(SIM_GEN_VIEWS) && o->profile == SIM_SWARM && seed % 7 < 4;
+	return o->profile == SIM_SWARM && seed % 7 < 4;
 }
 
 /* By the seed alone: each of the two in every second one. Both need level 3. */
 static void draw_level_3(uint64_t seed, const struct sim_swarm_options *o,
 			 struct sim_cluster_config *c, const struct sim_load_config *l)
 {
-	bool drawn = sim_draws(SIM_GEN_SHARDS) && !o->members && !o->attack &&
-		     o->profile == SIM_SWARM;
+	bool drawn = !o->members && !o->attack && o->profile == SIM_SWARM;
 	uint64_t h = seed * 0x9e3779b97f4a7c15ull;
 	bool snapshots = o->snapshots || (drawn && h >> 63);
 	bool shards = o->shards || (drawn && h >> 62 & 1);
@@ -372,7 +348,7 @@ static bool has_queued_enough(void)
 /* By the seed alone: three in eight. */
 static bool values_rot(uint64_t seed)
 {
-	return sim_draws(SIM_GEN_PATCHES) && (seed * 0x9e3779b97f4a7c15ull >> 48 & 7) < 3;
+	return (seed * 0x9e3779b97f4a7c15ull >> 48 & 7) < 3;
 }
 
 static void start_faults(uint64_t seed, const struct sim_swarm_options *o,
@@ -521,7 +497,7 @@ static void last_acts(uint64_t seed, const struct sim_swarm_options *o)
 		sim_filler_trial();
 	if (!struck && scrubs(seed, o))
 		sim_scrub_plant();
-	else if (!struck && sim_draws(SIM_GEN_GUARDED) && o->profile == SIM_SWARM)
+	else if (!struck && o->profile == SIM_SWARM)
 		sim_fork_run();
 }
 
@@ -558,12 +534,11 @@ static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judge
 static void choose_age(uint64_t seed, const struct sim_swarm_options *o, struct sim_cluster_config *c,
 		       struct sim_load_config *load)
 {
-	c->level = sim_draws(SIM_GEN_LEVEL) ? KV_LEVEL : KV_LEVEL_SHARDS;
+	c->level = KV_LEVEL;
 	if (c->door == SIM_DOOR_CLOSED)
 		c->level_1_ppm = 0;
 	else
-		c->old_store = o->attack ? o->attack != SIM_ATTACK_finish
-					 : !sim_draws(SIM_GEN_VIEWS) || seed / 30 % 2;
+		c->old_store = o->attack ? o->attack != SIM_ATTACK_finish : seed / 30 % 2;
 	load->large = o->attack ? o->attack == SIM_ATTACK_finish
 				: seed % 3 == 0 && o->profile == SIM_SWARM;
 	if (load->large && seed % 7 != 0) /* an old store refuses them */
@@ -573,7 +548,7 @@ static void choose_age(uint64_t seed, const struct sim_swarm_options *o, struct 
 /* The nodes run today's program, but nobody has finished the upgrade. */
 static bool stays_a_level_behind(uint64_t seed, enum sim_load kind)
 {
-	return sim_draws(SIM_GEN_MIXED) && seed % 13 == 5 && kind != SIM_LOAD_VOLUMES &&
+	return seed % 13 == 5 && kind != SIM_LOAD_VOLUMES &&
 	       !has_tenant(kind);
 }
 
@@ -589,8 +564,8 @@ static void favour_patches(struct sim_cluster_config *c)
 /* In a third of the seeds with mounts. The load of leases must stay cheap. */
 static bool has_subscriber(enum sim_load kind, const struct sim_fs_config *fs)
 {
-	return sim_draws(SIM_GEN_TRACKERS) && (fs->mounts || sim_cluster.cfg.volumes) &&
-	       kind != SIM_LOAD_LEASES && (sim_seed() * 0x9e3779b97f4a7c15ull >> 24) % 3 == 0;
+	return (fs->mounts || sim_cluster.cfg.volumes) && kind != SIM_LOAD_LEASES &&
+	       (sim_seed() * 0x9e3779b97f4a7c15ull >> 24) % 3 == 0;
 }
 
 static void start_loads(enum sim_load kind, const struct sim_load_config *load,
@@ -647,7 +622,7 @@ static uint64_t draw_handovers(uint64_t seed, enum sim_load kind, const struct s
 {
 	uint64_t n = seed * 0x9e3779b97f4a7c15ull >> 35 & 7;
 
-	if (!sim_draws(SIM_GEN_SPEED) || o->profile != SIM_SWARM || o->attack || kind == SIM_LOAD_LEASES)
+	if (o->profile != SIM_SWARM || o->attack || kind == SIM_LOAD_LEASES)
 		return 0;
 	return n < 3 ? NS_PER_S << n : 0;
 }
@@ -660,8 +635,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	enum sim_load kind;
 	uint64_t safety = o->safety_ns;
 
-	generation = o->generation;
-	kind = has_volumes(seed, o) ? SIM_LOAD_VOLUMES : draw_kind(seed, o);
+	kind = draw_kind(seed, o);
 	cluster.door = draw_door(seed, o);
 	sim_world_init(seed);
 	sim_watch_init();
@@ -696,7 +670,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	draw_disks(seed, o, &cluster);
 	draw_volumes(kind, &cluster, &fs);
 	/* The balancer may move a shard in any run. A page has 256 KiB and one more record. */
-	if (sim_draws(SIM_GEN_FULL_PAGES) && !o->attack && cluster.segment_bytes == 256 * 1024)
+	if (!o->attack && cluster.segment_bytes == 256 * 1024)
 		cluster.segment_bytes *= 2;
 	hsim_interval_ns = draw_handovers(seed, kind, o);
 	if (stays_a_level_behind(seed, kind))

@@ -10,7 +10,6 @@
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_traps.h"
 #include "tests/sim/sim_cluster.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/world/sim.h"
@@ -39,7 +38,6 @@ enum sim_load {
 enum sim_membership { SIM_MEMBERS_DRAWN, SIM_MEMBERS_FIXED, SIM_MEMBERS_CHANGING, SIM_MEMBERS_RESCUED };
 
 struct sim_swarm_options {
-	enum sim_generation generation;
 	enum sim_profile profile;
 	uint64_t safety_ns; /* 0: drawn */
 	bool no_clients;    /* QUIET: an idle cluster */

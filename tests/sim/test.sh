@@ -48,7 +48,7 @@ batch() {
 a_batch_fails_for_missing_kinds() {
 	local out
 
-	! out=$("$BUILD/paxfs-sim" --all-kinds --calm --generation 1 --seeds 1 --seconds 1) &&
+	! out=$("$BUILD/paxfs-sim" --all-kinds --calm --seeds 1 --seconds 1) &&
 		[[ $out == *'lacks the load of cache=fsync'*'lacks nodes killed'*'lacks a majority'* ]] &&
 		[[ $out != *'lacks the load of keys'* ]] && echo "1 passed, 0 failed" && return
 	echo "FAILED: --all-kinds misjudges a calm seed"
@@ -56,7 +56,7 @@ a_batch_fails_for_missing_kinds() {
 
 # shellcheck disable=SC2317 # count calls it
 a_seed_fails_without_its_mark() {
-	local list=$BUILD/blind-seeds.txt calm='1 --generation 1 --calm --seconds 1' out
+	local list=$BUILD/blind-seeds.txt calm='1 --calm --seconds 1' out
 
 	printf '%s\n' "$calm" "blocked_commit_yields $calm" >"$list"
 	! out=$(LIST=$list tests/sim/seeds.sh) && [[ $out == *'1 is no coverage mark'*'needs one seed'* ]] &&
@@ -72,7 +72,7 @@ if [ "${1:-}" = --quick ]; then
 	run --seeds 20 --seconds 8 --jobs "$JOBS"
 	batch 4 --load leases --seconds 8
 	batch 4 --load kv --seconds 8
-	run --generation 1 --cells --all-steps --seeds 4 --seconds 8 --jobs "$JOBS"
+	run --cells --load kv --members fixed --disks huge --all-steps --seeds 4 --seconds 8 --jobs "$JOBS"
 	finish
 fi
 
@@ -82,16 +82,12 @@ echo "the same seed, the same run"
 run --from 1 --seeds 5 --seconds 4 --twice
 echo "fixed seeds"
 run --from 1 --seeds "$FIXED" --jobs "$JOBS"
-echo "stores of levels 1 to 3"
-run --generation 1 --seeds 12 --jobs "$JOBS"
 echo "attacks on leases"
 batch 10 --load leases --seconds 60
 echo "all steps of claims, cells and shards, with few other features in their way"
-run --generation 12 --load fsync --members fixed --all-steps --from $((1 << 47)) --seeds 24 --seconds 2 --jobs "$JOBS"
-run --generation 1 --cells --all-steps --seeds 12 --seconds 10 --jobs "$JOBS"
-run --generation 1 --shards --snapshots --members fixed --all-steps --seeds 34 --seconds 8 --jobs "$JOBS"
-echo "cache=fsync without deferred expiry"
-batch 4 --generation 6 --load fsync --seconds 4
+run --load fsync --members fixed --all-steps --from $((1 << 47)) --seeds 24 --seconds 2 --jobs "$JOBS"
+run --cells --load kv --members fixed --disks huge --all-steps --seeds 12 --seconds 10 --jobs "$JOBS"
+run --shards --snapshots --members fixed --all-steps --seeds 34 --seconds 8 --jobs "$JOBS"
 echo "locks that guard other files"
 batch 4 --load guarded --seconds 10
 echo "rescues"
@@ -111,7 +107,7 @@ echo "attacks on changes of members"
 for attack in upgrade finish steps minority return target replace damage address churn decay; do
 	batch 2 --attack "$attack" --seconds 15
 done
-run --generation 1 --attack crowd --seed 1 --seconds 8
+run --attack crowd --seed 1 --seconds 8
 echo "trackers"
 batch 10 --load trackers --seconds 10
 echo "a hostile tenant"

@@ -1,7 +1,6 @@
 /* Cold reads, in a quarter of the seeds: probes miss, and readers keep their jobs for a while. So
  * entries, other reads and all faults overtake a read. */
 #include "kv/engine/engine_warm.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/world/sim.h"
 
 #define MISS_PPM 50000u /* of the lookups */
@@ -11,7 +10,7 @@ SIM_WRAP(uint64_t, engine_waited_ns, (struct engine * e))
 {
 	bool cold = (sim_seed() * 0x9e3779b97f4a7c15ull >> 51 & 3) == 0;
 
-	return cold && sim_draws(SIM_GEN_PATCHES) ? NS_PER_MS : __real_engine_waited_ns(e);
+	return cold ? NS_PER_MS : __real_engine_waited_ns(e);
 }
 
 /* A reader waits only in its first lookup; `generation` counts them. */

@@ -6,7 +6,6 @@
 #include "kv/kv.h"
 #include "kv/node/node_internal.h"
 #include "tests/sim/faults/sim_rescue.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/workloads/sim_filler.h"
@@ -219,7 +218,7 @@ static void split(struct sim_node *old)
 	copy = sim_disk_copy(old->machine.disk);
 	start(OLD);
 	write_some();
-	if (sim_draws(SIM_GEN_FORKED_MAP) && sim_shards_enabled() && sim_chance(500000))
+	if (sim_shards_enabled() && sim_chance(500000))
 		run_client(move_a_shard);
 	crash(OLD);
 	stop_witnesses(old, version);

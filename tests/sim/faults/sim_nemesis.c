@@ -5,7 +5,6 @@
 #include "base/check.h"
 #include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/sim_cluster.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_space.h"
 #include "tests/sim/sim_watch.h"
@@ -396,7 +395,7 @@ static void act_rot(void)
 		n = nem.copied;
 	if (!n->damaged && (!may_damage(n) || !others_remember(n)))
 		return;
-	if (sim_draws(SIM_GEN_LOG_ROT) && n->kv && !n->damaged && sim_chance(300000) &&
+	if (n->kv && !n->damaged && sim_chance(300000) &&
 	    sim_disk_rot_log(n->machine.disk)) {
 		n->damaged = n->forgetful = n->log_rot_only = true;
 		return;
@@ -558,7 +557,7 @@ static void draw_network(void)
 	f->late_ns = sim_between(NS_PER_MS, 500 * NS_PER_MS);
 	f->break_ppm = rate(1000);
 	f->split_ppm = rate(100000);
-	if (sim_draws(SIM_GEN_BANDWIDTH) && sim_chance(300000)) {
+	if (sim_chance(300000)) {
 		f->bandwidth = 250000ull << sim_below(6); /* 2 to 64 Mbit/s */
 		f->double_ppm = f->reorder_ppm = 0;
 	}

@@ -6,7 +6,6 @@
 #include "kv/wire.h"
 #include "net/net.h"
 #include "net/round_trip.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/world/sim.h"
 
 #define FAR_NS	  (10 * NS_PER_MS)
@@ -23,7 +22,7 @@ static unsigned quarter_of_seed(enum trait trait)
 
 SIM_WRAP(uint64_t, net_conn_round_trip_ns, (const struct net_conn *c))
 {
-	if (!sim_draws(SIM_GEN_PUSHES) || quarter_of_seed(PUSHES) == 0)
+	if (quarter_of_seed(PUSHES) == 0)
 		return 0;
 	return quarter_of_seed(DISTANCES) == 0 && net_conn_id(c) % 2 ? FAR_NS : 1;
 }

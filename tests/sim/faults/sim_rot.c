@@ -9,7 +9,6 @@
 #include "tests/sim/faults/sim_rescue.h"
 #include "tests/sim/sim_cells.h"
 #include "tests/sim/sim_cluster.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_internal.h"
@@ -320,7 +319,7 @@ void sim_rot_mix(void)
 
 static void strike_some(void)
 {
-	if (sim_draws(SIM_GEN_PATCHES) && sim_chance(600000))
+	if (sim_chance(600000))
 		strike_values(sim_node_any());
 	for (unsigned k = 0; k < 3 && sim_chance(400000); k++)
 		strike(sim_node_any(), (enum blow)sim_below(BLOW_RECORDS + 1));

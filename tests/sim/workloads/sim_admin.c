@@ -9,7 +9,6 @@
 #include "kv/features.h"
 #include "kv/kv.h"
 #include "net/loop.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/workloads/sim_door.h"
 
@@ -70,8 +69,7 @@ SIM_WRAP(int, kv_steer_call,
 	if (err || q->op != KV_STEER_FINISH || sim_cluster.ready)
 		return err;
 	/* After this error, `init` leaves the file system at version 2. */
-	return sent.number < KV_LEVEL || !sim_draws(SIM_GEN_NEAR) || sim_chance(400000) ? ERR_UNSUPPORTED
-											: 0;
+	return sent.number < KV_LEVEL || sim_chance(400000) ? ERR_UNSUPPORTED : 0;
 }
 
 static bool is_raised;
@@ -86,7 +84,7 @@ SIM_WRAP(int, fs_raise_both, (const struct fs_backend *b, struct msg *m))
 
 int sim_admin_raise_sometimes(const struct fs_backend *b)
 {
-	bool may = sim_draws(SIM_GEN_NEAR) && sim_level_in_force() == KV_LEVEL;
+	bool may = sim_level_in_force() == KV_LEVEL;
 
 	return may && sim_chance(200000) ? fs_raise_both(b, NULL) : 0;
 }

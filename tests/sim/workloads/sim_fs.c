@@ -14,7 +14,6 @@
 #include "kv/session.h"
 #include "net/loop.h"
 #include "tests/sim/faults/sim_evict.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_lease.h"
 #include "tests/sim/workloads/sim_admin.h"
 #include "tests/sim/workloads/sim_close.h"
@@ -385,10 +384,8 @@ int fsim__open(struct fsim_mount *m, struct sim_client_env *e, struct fs **out)
 	if (m->cache_fsync)
 		ysim_options(m, &b, &o);
 	hsim_options(m, &o);
-	if (sim_draws(SIM_GEN_PREFETCH)) { /* enough to prefetch, and too little to read ahead */
-		o.read_ahead_bytes = BLOCK_SIZE;
-		o.cache_bytes = 4 * BLOCK_SIZE;
-	}
+	o.read_ahead_bytes = BLOCK_SIZE; /* enough to prefetch, and too little to read ahead */
+	o.cache_bytes = 4 * BLOCK_SIZE;
 	err = fs_open(&b, &o, out, &msg);
 	if (err) {
 		kv_client_close(m->kv);

@@ -5,7 +5,6 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_places.h"
 #include "tests/sim/workloads/sim_fs_internal.h"
 #include "tests/sim/workloads/sim_fs_locks.h"
@@ -470,7 +469,7 @@ static int read_some_way(struct fs_file *f, uint64_t offset, struct buf *out)
 	struct fs_data d = {0};
 	int err;
 
-	if (!sim_draws(SIM_GEN_PREFETCH) || sim_chance(200000))
+	if (sim_chance(200000))
 		return fs_read(f, offset, FSIM_READ_MAX, out);
 	err = fs_read_pages(f, offset, FSIM_READ_MAX, true, &d);
 	if (!err)
@@ -650,7 +649,7 @@ void fsim__tree_call(struct fsim_worker *w)
 		open_file(w);
 	else if (n < 4)
 		any_rename(w);
-	else if (n == 4 && sim_draws(SIM_GEN_PREFETCH) && sim_seed() % 7 < 3)
+	else if (n == 4 && sim_seed() % 7 < 3)
 		visit_siblings(w);
 	else
 		any_aimed_call(w);

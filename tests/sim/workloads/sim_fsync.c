@@ -9,7 +9,6 @@
 #include "fs/hold/hold.h"
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_places.h"
 #include "kv/kv.h"
 
@@ -174,8 +173,7 @@ SIM_WRAP(int, txn_overlay_step,
 		c->exec_end_ns = c->commit_ns = sim_now();
 	}
 	ysim_queued(w->m->incarnation, r->stamp, c);
-	if (sim_draws(SIM_GEN_SPEED))
-		forget_orphans(w->m->fs, t);
+	forget_orphans(w->m->fs, t);
 	if (strikes(STRIKE_PPM))
 		sim_at(sim_now() + sim_below(NS_PER_US << sim_between(7, 15)), strike, w->m);
 	return 0;
@@ -244,10 +242,7 @@ void ysim_tune(struct fs *fs)
 		l->memory_bytes = sim_between(16, 256) << 10;
 	l->few_claims = sim_fs_ready() && sim_chance(600000) ? 2 : UINT32_MAX;
 	l->place_inodes = 4;
-	if (!sim_draws(SIM_GEN_SPEED)) {
-		l->wanted_ns = l->shared_ns;
-		l->patch_bytes = l->sync_patches = 0;
-	} else if (sim_chance(500000)) {
+	if (sim_chance(500000)) {
 		l->wanted_ns = sim_between(1, 5 * NS_PER_MS);
 		l->sync_patches = (uint32_t)sim_between(1, 100);
 	}

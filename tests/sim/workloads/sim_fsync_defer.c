@@ -3,7 +3,6 @@
 
 #include "kv/kv.h"
 #include "tests/sim/faults/sim_attack.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/workloads/sim_fsync.h"
 
 #define DEFERRAL_NS (90 * NS_PER_S) /* the last checks outwait it */
@@ -15,7 +14,7 @@ void ysim_draw_deferral(struct fsim_mount *m)
 {
 	mounts[m->number - 1] = m;
 	m->deferral_ns = fsim_cfg.defers && m->cache_fsync && sim_chance(800000) ? DEFERRAL_NS : 0;
-	m->lock_deferral_ns = sim_draws(SIM_GEN_LOCK_DEFERRALS) && !m->cache_fsync ? DEFERRAL_NS : 0;
+	m->lock_deferral_ns = m->cache_fsync ? 0 : DEFERRAL_NS;
 	m->was_overdue = false;
 	sim_fs_stats.fsync[SIM_FSYNC_DEFERS] += m->deferral_ns != 0;
 }

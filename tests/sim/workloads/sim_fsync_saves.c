@@ -2,7 +2,6 @@
  * of another, so a reader can tell which calls the store has, and needs to know nothing of batches.
  */
 #include "base/err.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/workloads/sim_fsync.h"
 
 #define OWN_DIRS  3u /* of a mount */
@@ -158,7 +157,7 @@ void ysim_save(struct fsim_worker *w)
 	}
 	if (f)
 		fs_file_close(f);
-	if (sim_draws(SIM_GEN_SPEED) && fsim__goes_on(w->m) && sim_chance(500000))
+	if (fsim__goes_on(w->m) && sim_chance(500000))
 		use_temporary(w, s);
 }
 

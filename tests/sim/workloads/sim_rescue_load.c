@@ -15,7 +15,6 @@
 #include "kv/session.h"
 #include "net/loop.h"
 #include "tests/sim/faults/sim_rescue.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_places.h"
 #include "tests/sim/workloads/sim_admin.h"
 #include "tests/sim/workloads/sim_fsync.h"

@@ -5,7 +5,6 @@
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
 #include "tests/sim/faults/sim_traps.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/workloads/sim_fs_internal.h"
 #include "tests/sim/workloads/sim_snaps_internal.h"
 
@@ -183,7 +182,7 @@ static void read_one(struct snaps_admin *a)
 		(void)snaps__read_some(a, k);
 	else if (k)
 		(void)snaps__read_all(a, k);
-	if (k && k->is_read && sim_draws(SIM_GEN_QUERIES))
+	if (k && k->is_read)
 		query(a, k);
 }
 

@@ -1,7 +1,6 @@
 /* When the faults are over: the catalog comes to rest and tells the truth, the store takes a snapshot,
  * and dropping all leaves nothing behind. */
 #include "kv/changes.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/workloads/sim_snaps_internal.h"
@@ -222,8 +221,7 @@ static void clean_up(struct sim_client_env *e)
 	(void)e;
 	snaps__connect(&auditor);
 	take_last();
-	if (sim_draws(SIM_GEN_QUERIES))
-		await(judge_queries, CLEAN_NS);
+	await(judge_queries, CLEAN_NS);
 	before = live_state();
 	await(drop_all, CLEAN_NS);
 	if (!sim_rescue_forked)

@@ -9,7 +9,6 @@
 #include "fs/view/fs_view.h"
 #include "fs/volume.h"
 #include "net/loop.h"
-#include "tests/sim/sim_generation.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/workloads/sim_spread.h"
 

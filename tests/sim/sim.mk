@@ -13,16 +13,16 @@ SIM_WRAP := wal__damaged kv_roster_add_group engine_space space_plan space_settl
 	tsm_request_encode tsm_command_commit txn__reply txn__client_close getpid fopen \
 	kv__lease_open kv__lease_leave kv__lease_answer kv__read kv_news_decode known_trim \
 	txn__store_put txn__store_del txn__carry_out txn__single_run txn__history_keep \
-	kv__snap_survey kv_lessor_admit kv_lessor_settle kv_lessor_grant kv__send_news kv_replica_leased \
-	tsm_begin_entry engine_put engine_del net_listen datadir_write kv__installed_write \
+	kv__snap_survey kv_lessor_admit kv_lessor_settle kv_lessor_grant kv__send_news \
+	tsm_begin_entry engine_put engine_del net_listen datadir_write datadir_identity_update kv__installed_write \
 	engine__tally_verify engine__reader_open \
-	engine_snapshot_next kv__gate_passes net_send kv_steer_call kv_steer_decode kv_report_encode \
+	engine_snapshot_next kv__gate_passes net_send kv_steer_call \
 	kv_scrubber_vote kv_scrubber_tick kv__session_end tsm_config_default tsm_page_decode \
-	kv_client_bury kv_client_claims kv_client_forget kv_client_resume_leases kv__defer_expires hold__need_space hold__reap_claimed \
+	kv_client_bury kv_client_forget kv_client_resume_leases kv__defer_expires hold__reap_claimed \
 	txn_overlay_step cell_claim engine_move_block cell_offer_new cell_flush_end claim__fetch_ahead claim__await \
 	wal_open cell_items_settle fs_raise_both cell_store_open cell_origin_of cell_put cell__note_set \
 	cell_read engine_mend_take engine__staged_put engine__swap \
-	kv__roster_offer txn__store_put_tail engine_put_joined nanosleep kv_account_encode kv_account_decode \
+	txn__store_put_tail engine_put_joined nanosleep \
 	txn__stored_export kv__call_group fs__tracker_after kv_feed_open tsm_read_stored kv__keys_enrol
 SIM_COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
 
@@ -42,7 +42,7 @@ LOAD ?=
 HOURS ?= 1
 SIM_SHAPE = $(LOAD:%=--load %) $(MEMBERS:%=--members %) $(ATTACK:%=--attack %) $(LENGTH:%=--seconds %) \
 	$(DOOR:%=--door %) $(DISKS:%=--disks %) $(if $(SNAPSHOTS),--snapshots) $(if $(SHARDS),--shards) \
-	$(if $(CELLS),--cells)
+	$(if $(CELLS),--cells) $(LEVEL:%=--level %)
 sim: $(BUILD)/paxfs-sim ## Simulate: SEED=n replays one with a trace, SEEDS=n runs so many
 	@$(BUILD)/paxfs-sim $(SIM_SHAPE) \
 		$(if $(SEED),--seed $(SEED) --trace,--jobs $(JOBS) --seeds $(or $(SEEDS),100))

@@ -145,8 +145,6 @@ static uint64_t audit(struct sim_node *n)
 
 	if (wrong)
 		sim_violation("machine %u: %s", n->id, wrong);
-	if (sim_disk_cells(d) > 0 && sim_node_identity(n).level < KV_LEVEL_CLAIMS)
-		sim_violation("machine %u has cells, and older programs would open it", n->id);
 	return keys;
 }
 

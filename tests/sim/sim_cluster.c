@@ -11,7 +11,6 @@
 #include "kv/node/node_internal.h"
 #include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/sim_cells.h"
-#include "tests/sim/sim_lease.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_space.h"
 #include "tests/sim/workloads/sim_admin.h"
@@ -58,7 +57,6 @@ static void node_main(void *arg)
 	cfg.janitor = fs_volumes_be_janitor;
 	if (cc->grants_max)
 		cfg.grants_max = cc->grants_max;
-	n->old = sim_chance(cc->old_ppm);
 	cfg.segment_bytes = cc->segment_bytes;
 	cfg.log_bytes = cc->log_bytes;
 	cfg.flush_bytes = cc->flush_bytes;
@@ -72,25 +70,12 @@ static void node_main(void *arg)
 		n->refused = err == ERR_CORRUPT || err == ERR_AMNESIA || err == ERR_IDENTITY;
 		sim_proc_die("start failed");
 	}
+	sim_level_on_start(kv);
 	n->kv = kv;
 	loop_run(n->loop);
 	n->kv = NULL;
 	kv_node_free(kv);
 	loop_free(n->loop);
-}
-
-SIM_WRAP(void, kv_replica_leased,
-	 (struct kv_replica *r, const struct kv_caller *c, struct slice body,
-	  const struct kv_time *t))
-{
-	const struct sim_node *n = sim_self()->user;
-
-	if (!n->old || !n->kv) {
-		__real_kv_replica_leased(r, c, body, t);
-		return;
-	}
-	sim_sights[SIM_SIGHT_OLD_NODE] += sim_lease_any_out();
-	kv__answer(n->kv, c, ERR_UNSUPPORTED, 0, (struct slice){0});
 }
 
 static void start_again(void *ctx)
@@ -126,7 +111,6 @@ static void on_exit_(struct sim_proc *p, const char *why)
 void sim_node_start(struct sim_node *n)
 {
 	struct sim_identity self = sim_node_identity(n);
-	uint32_t level_1_ppm = sim_cluster.cfg.level_1_ppm, level_2_ppm = sim_cluster.cfg.level_2_ppm;
 	char name[32];
 
 	CHECK(!n->proc);
@@ -136,14 +120,11 @@ void sim_node_start(struct sim_node *n)
 		snprintf(name, sizeof(name), "node %u", n->id);
 	else
 		snprintf(name, sizeof(name), "node %u at %u", self.id, n->id);
-	n->level_1 = level_1_ppm && !n->joins && self.level < 2 && sim_chance(level_1_ppm);
-	n->level_2 = level_2_ppm && !n->joins && !n->level_1 && self.level < 3 &&
-		     sim_chance(level_2_ppm);
 	n->proc = sim_proc_start(name, &n->machine, node_main, n);
 	n->proc->on_exit = on_exit_;
 	n->proc->user = n;
 	n->up_since_ns = sim_now();
-	sim_trace("%s starts%s", name, n->level_1 ? " at level 1" : n->level_2 ? " at level 2" : "");
+	sim_trace("%s starts", name);
 }
 
 void sim_node_kill(struct sim_node *n)

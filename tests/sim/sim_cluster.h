@@ -23,14 +23,13 @@ struct sim_cluster_config {
 	enum sim_door door;
 	enum sim_disks disks;
 	uint32_t nodes, groups, replicas; /* groups: of data, that `init` makes */
-	uint32_t level;	/* the highest that admins ask for */
-	bool old_store; /* an older release has made it: it begins at level 1 */
+	uint32_t level;	/* at which `init` stops. Below KV_LEVEL, the store is an old one */
+	bool is_unfinished; /* with level 1: the store is new, and `init` was interrupted */
 	bool cells;	/* most disks can have them */
 	bool leases;
 	bool volumes;	     /* clients make some, and the controller enforces quotas */
 	bool quotas;	     /* it does so without that load */
 	uint64_t grants_max; /* of a node; 0: the default */
-	uint32_t old_ppm;    /* of starts: the node knows no KV_LEASED then */
 	uint32_t segment_bytes;
 	uint64_t log_bytes, flush_bytes, retain_bytes; /* small: then logs are cut, snapshots sent */
 	uint64_t scrub_interval_ns, scrub_rate;	       /* as a node's options */
@@ -38,8 +37,6 @@ struct sim_cluster_config {
 	/* for changing members */
 	uint32_t members_min; /* that operators ask for, 1 or 3; 0: members never change */
 	uint32_t spares;      /* machines */
-	uint32_t level_1_ppm; /* of starts on an unmarked directory: the program is of level 1 */
-	uint32_t level_2_ppm; /* the same below level 3. Then `init` stops at level 2 */
 	uint64_t dead_after_ns, move_rate; /* 0: the default */
 };
 
@@ -60,7 +57,7 @@ struct sim_node {
 			    */
 	bool cold_rot;	/* in records that only snapshots read */
 	bool refused; /* it did not start */
-	bool stopping, old, level_1, level_2;
+	bool stopping;
 	uint64_t up_since_ns, down_since_ns;
 };
 

@@ -91,19 +91,15 @@ static bool all_trust(void)
 
 void sim_counts_await(void)
 {
-	if (sim_level_in_force() >= KV_LEVEL_TALLY_VOTES && !all_trust() &&
-	    !sim_run_until(all_trust, TRUST_MAX_NS))
+	if (!all_trust() && !sim_run_until(all_trust, TRUST_MAX_NS))
 		sim_violation("a sound replica has no trusted tally");
 }
 
-static void judge(const struct sim_node *n, struct engine_group *g)
+static void judge(struct engine_group *g)
 {
 	struct engine_count *c = NULL;
 	uint64_t read = 0;
 
-	if (n->kv->dir.level < KV_LEVEL_TALLY_VOTES)
-		sim_violation("group %u has a tally in a directory that older programs open",
-			      g->id);
 	if (engine_count_new(g, &c) == 0 && engine_count_step(c, UINT64_MAX, &read) == 0)
 		(void)engine_count_verify(c); /* judged above */
 	engine_count_free(c);
@@ -116,7 +112,7 @@ void sim_counts_judge(void)
 			struct engine_group *g = sound_replica(&sim_cluster.nodes[i], group);
 
 			if (g && engine_has_tally(g) && !g->in_batch)
-				judge(&sim_cluster.nodes[i], g);
+				judge(g);
 		}
 	}
 }

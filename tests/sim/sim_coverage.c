@@ -13,7 +13,7 @@
 /* The kinds that SIM_FAULTS lacks, and how a result `r` shows them. */
 #define KINDS(X)                                                                                   \
 	X(NEWEST, "the newest level", r->level == KV_LEVEL)                                        \
-	X(PREVIOUS, "the previous level", r->level == KV_LEVEL_HISTORIES   )                        \
+	X(MIGRATED, "an upgraded store", r->first_level < r->level)                                \
 	X(KV, "the load of keys", r->judged)                                                       \
 	X(FS, "the load of files", r->fs_judged)                                                   \
 	X(LEASES, "answers under leases", r->leased_ns)                                            \

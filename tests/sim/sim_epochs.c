@@ -255,10 +255,8 @@ static void check_sender(const struct paxos_message *m)
 static void on_reign(const struct paxos *p)
 {
 	struct sim_epoch *e = sim_epoch_find(p->cfg.group, p->cfg.epoch);
-	const struct sim_node *n = sim_self()->user;
 
 	CHECK(e != NULL);
-	sim_tally.feats[SIM_FEAT_OLD_LEADS] += n->level_1 && sim_tally.taken[SIM_STEP_MARK] > 0;
 	if (!kv_members_have(&e->members, p->cfg.self))
 		sim_violation("group %u: a learner leads", p->cfg.group);
 	if (PAXOS_BALLOT_ROUND(p->ballot) != e->number << PAXOS_EPOCH_SHIFT)

@@ -60,7 +60,6 @@ void sim_lease_on_reign(const struct paxos *p);
 	X(HOLDER_AWAY, "holders frozen, cut off or disconnected")                                  \
 	X(CLOCK, "clock jumps")                                                                    \
 	X(TABLE_FULL, "grants with a full table")                                                  \
-	X(OLD_NODE, "refusals by old nodes")                                                       \
 	X(OLD_MOUNT, "recalls by mounts without leases")                                           \
 	X(CREATES, "creates of two mounts in one directory")                                       \
 	X(TRUNCATE, "truncations under a reader")                                                  \

@@ -13,6 +13,7 @@
 
 #include "base/heap.h"
 #include "base/msg.h"
+#include "kv/features.h"
 #include "tests/sim/sim_coverage.h"
 #include "tests/sim/sim_space.h"
 #include "tests/sim/sim_swarm.h"
@@ -87,6 +88,7 @@ static void usage(FILE *f)
 	      "                     rescued: a disaster follows (default: every tenth seed)\n"
 	      "      --door HOW     open, closed, or closing under faults (default: each in turn)\n"
 	      "      --disks SIZE   unknown, huge, or small: a client fills them (default: drawn)\n"
+	      "      --level N      the store begins at it, and is upgraded (default: drawn)\n"
 	      "      --snapshots    admins take them (default: in half of the seeds)\n"
 	      "      --shards       operators move them (default: likewise)\n"
 	      "      --cells        disks have them, and a client writes whole blocks (likewise)\n"
@@ -202,6 +204,16 @@ static enum sim_attack attack(const char *text)
 	exit(2);
 }
 
+static uint32_t level(const char *text)
+{
+	uint64_t n = number("--level", text);
+
+	if (n == 1 || (n >= KV_LEVEL_SHARDS && n <= KV_LEVEL))
+		return (uint32_t)n;
+	fprintf(stderr, "paxfs-sim: --level: 1, or 3 to %u, not %s\n", KV_LEVEL, text);
+	exit(2);
+}
+
 enum {
 	FRESH = 256,
 	HOURS,
@@ -220,6 +232,7 @@ enum {
 	SHARDS,
 	ALL_STEPS,
 	ALL_KINDS,
+	LEVEL,
 	DISKS,
 	PATCHES,
 	CELLS
@@ -248,6 +261,7 @@ static const struct option longs[] = {{"seed", required_argument, NULL, 's'},
 				      {"shards", no_argument, NULL, SHARDS},
 				      {"all-steps", no_argument, NULL, ALL_STEPS},
 				      {"disks", required_argument, NULL, DISKS},
+				      {"level", required_argument, NULL, LEVEL},
 				      {"cells", no_argument, NULL, CELLS},
 				      {"patches", no_argument, NULL, PATCHES},
 				      {"all-kinds", no_argument, NULL, ALL_KINDS},
@@ -275,6 +289,9 @@ static void parse_shape(int c, struct options *o)
 	case DISKS:
 		o->swarm.has_disks = true;
 		o->swarm.disks = disks(optarg);
+		break;
+	case LEVEL:
+		o->swarm.level = level(optarg);
 		break;
 	case SNAPSHOTS:
 		o->swarm.snapshots = true;

@@ -37,10 +37,10 @@ bool sim_roster_may_damage(const struct sim_node *n);
 bool sim_roster_may_miss(const struct sim_node *n); /* for good */
 const char *sim_roster_unrest(void);		    /* what is still to happen; NULL: nothing */
 
-/* ---- sim_level.c: older programs, and the mark ---- */
+/* ---- sim_level.c: marks and levels ---- */
 
 void sim_level_need_mark(const char *what); /* the running node writes that */
-void sim_level_pass_over(uint32_t node);
+void sim_level_on_start(const struct kv_node *kv);
 void sim_level_on_logging(uint32_t group); /* its leader proposes level 2 or more */
 void sim_level_on_epoch(uint32_t group, uint32_t level); /* the running node logs or has such an epoch */
 void sim_level_on_asked(uint32_t level);		 /* somebody sends KV_STEER_FINISH */
@@ -59,15 +59,20 @@ enum sim_task {
 	SIM_TASK_REPLICAS,
 	SIM_TASK_BALANCE,
 	SIM_TASK_ADDRESS,
-	SIM_TASK_FINISH,
 	SIM_TASK_COUNT
 };
 
-/* Operators leave level 1, and then do the @tasks (a bit for each), one in about @gap_ns. */
+/* Above level 1, operators do the @tasks (a bit for each), one in about @gap_ns. */
 void sim_operator_start(uint64_t tasks, uint64_t gap_ns);
 void sim_operator_stop(void);
 void sim_operator_undo(uint32_t group); /* as the next task */
 /* For a fiber of any client: kv_steer_call, for some seconds. */
 int sim_steer(struct sim_client_env *e, const struct kv_steer *q);
+
+/* ---- sim_upgrade.c: does nothing in a new store ---- */
+
+void sim_upgrade_start(void);
+void sim_upgrade_stop(void);
+void sim_upgrade_await(void); /* while only a quorum is healed */
 
 #endif

@@ -244,14 +244,10 @@ bool sim_roster_may_miss(const struct sim_node *n)
 
 static int upgrade_unrest(struct msg *m)
 {
-	bool marked = false;
-
-	for (uint32_t id = 1; id <= sim_cluster.cfg.nodes; id++) {
-		if (is_missing(sim_node_of(id)))
-			return 0; /* it takes an operator to pass over that node */
-		marked |= sim_node_identity(sim_node_of(id)).level > 1;
-	}
-	return marked ? msg_set(m, ERR_BUSY, "the upgrade is half done") : 0;
+	for (uint32_t id = 1; id <= sim_cluster.cfg.nodes; id++)
+		if (!is_missing(sim_node_of(id)) && sim_node_identity(sim_node_of(id)).level > 1)
+			return msg_set(m, ERR_BUSY, "the upgrade is half done");
+	return 0;
 }
 
 static int group_unrest(uint32_t group, struct msg *m)

@@ -338,8 +338,7 @@ static void look(void *ctx)
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
 		if (sim_trace_on && c->disks == SIM_DISKS_SMALL && sim_cluster.nodes[i].kv)
 			note(&sim_cluster.nodes[i]);
-		if (!c->level_1_ppm && !c->level_2_ppm) /* leaders cannot spare older programs */
-			judge(&sim_cluster.nodes[i]);
+		judge(&sim_cluster.nodes[i]);
 	}
 	sim_at(sim_now() + LOOK_NS, look, ctx);
 }

@@ -131,7 +131,6 @@ static void draw_fs(struct sim_fs_config *f, enum sim_load kind, const struct si
 static void draw_leases(struct sim_cluster_config *c, struct sim_fs_config *f)
 {
 	c->grants_max = ONE_OF(0, 0, 0, 0, 0, 0, 4, 8, 8, 16) * (c->groups + 1);
-	c->old_ppm = c->nodes > 1 ? (uint32_t)ONE_OF(0, 0, 0, 0, 300000) : 0;
 	f->lease_bytes = ONE_OF(600, 3000, 1 << 20, 1 << 20, 1 << 20);
 	f->unleased_ppm = (uint32_t)ONE_OF(0, 300000, 600000);
 	f->interval_ns = ONE_OF(0, 500, 2000, 8000) * NS_PER_MS;
@@ -154,14 +153,11 @@ static void draw_leases_only(struct sim_cluster_config *c, struct sim_fs_config 
 	sim_net_faults()->delay_max_ns = ONE_OF(120, 1000, 5000) * NS_PER_US;
 }
 
-/* Few calls at a time keep the search for their order short. Stores mostly take large commits. */
-static void draw_views(struct sim_cluster_config *c, struct sim_fs_config *f)
+/* Few calls at a time keep the search for their order short. */
+static void draw_views(struct sim_fs_config *f)
 {
-	c->old_store &= sim_chance(200000);
-	if (!c->old_store)
-		c->level_1_ppm = 0;
 	f->views = true;
-	f->pieces_ppm = c->old_store ? 200000 : 800000;
+	f->pieces_ppm = 800000;
 	f->mounts = (uint32_t)sim_between(2, 4);
 	f->fibers = (uint32_t)sim_between(1, 2);
 	f->think_max_ns = ONE_OF(20, 100, 500) * NS_PER_MS;
@@ -180,7 +176,7 @@ static void draw_close(struct sim_cluster_config *c, struct sim_fs_config *f,
 	f->interval_ns = 0;
 }
 
-/* Workers make bursts of calls, so they rest for longer. Claims need the newest level. */
+/* Workers make bursts of calls, so they rest for longer. */
 static void draw_fsync(struct sim_cluster_config *c, struct sim_fs_config *f,
 		       const struct sim_swarm_options *o)
 {
@@ -188,15 +184,11 @@ static void draw_fsync(struct sim_cluster_config *c, struct sim_fs_config *f,
 
 	f->mounts = (uint32_t)sim_between(2, 4);
 	if (beside == 0)
-		draw_views(c, f);
+		draw_views(f);
 	else if (beside == 1)
 		draw_close(c, f, o);
-	c->old_store = false;
-	c->level = KV_LEVEL;
-	c->old_ppm = c->level_1_ppm = c->level_2_ppm = 0;
 	c->segment_bytes = 2 << 20; /* a batch must fit */
 	f->fsync = true;
-	f->defers = true;
 	f->strikes = o->profile == SIM_SWARM && sim_chance(700000);
 	f->think_max_ns = f->fibers * ONE_OF(50, 150, 400) * NS_PER_MS;
 	f->locks /= 4; /* waits for them end the bursts */
@@ -207,19 +199,23 @@ static bool has_tenant(enum sim_load kind)
 	return kind == SIM_LOAD_TENANT || kind == SIM_LOAD_WRITER;
 }
 
+/* These loads have mounts of their own. */
+static bool stands_alone(enum sim_load kind)
+{
+	return kind == SIM_LOAD_VOLUMES || kind == SIM_LOAD_GUARDED || kind == SIM_LOAD_TRACKERS ||
+	       has_tenant(kind);
+}
+
 /* Tenants and the evictor need the admin role, and these loads need free space. */
 static void draw_volumes(enum sim_load kind, struct sim_cluster_config *c, struct sim_fs_config *f)
 {
-	if (kind != SIM_LOAD_VOLUMES && kind != SIM_LOAD_GUARDED && kind != SIM_LOAD_TRACKERS &&
-	    !has_tenant(kind))
+	if (!stands_alone(kind))
 		return;
 	c->volumes = kind == SIM_LOAD_VOLUMES;
 	c->quotas = kind == SIM_LOAD_WRITER;
 	c->door = has_tenant(kind) ? SIM_DOOR_CLOSED : SIM_DOOR_OPEN;
 	c->leases |= has_tenant(kind);
 	c->disks = c->disks == SIM_DISKS_SMALL ? SIM_DISKS_HUGE : c->disks;
-	c->level = KV_LEVEL;
-	c->old_ppm = c->level_1_ppm = c->level_2_ppm = c->old_store = 0;
 	c->segment_bytes = 2 << 20;
 	*f = (struct sim_fs_config){0};
 }
@@ -260,13 +256,9 @@ static void draw_disks(uint64_t seed, const struct sim_swarm_options *o, struct 
 	c->retain_bytes = 0; /* it follows the log's budget */
 	if (c->move_rate)
 		c->move_rate = 4 << 20;
-	if (!o->attack && sim_chance(800000)) {
-		c->old_store = false;
-		c->level_1_ppm = c->level_2_ppm = 0;
-	}
 }
 
-/* By the seed alone. Some stores stay old: they must get no cells before their upgrade. */
+/* By the seed alone. */
 static void draw_cells(uint64_t seed, const struct sim_swarm_options *o,
 		       struct sim_cluster_config *c)
 {
@@ -274,17 +266,11 @@ static void draw_cells(uint64_t seed, const struct sim_swarm_options *o,
 				seed * 0x9e3779b97f4a7c15ull >> 37 & 1);
 	if (!c->cells)
 		return;
-	c->level = KV_LEVEL;
 	c->segment_bytes = 2 << 20; /* an entry of whole blocks must fit */
 	if (c->log_bytes && c->log_bytes < 16 << 20)
 		c->log_bytes = 16 << 20;
 	if (c->move_rate)
 		c->move_rate = 4 << 20;
-	if (o->attack != SIM_ATTACK_upgrade && o->attack != SIM_ATTACK_finish &&
-	    sim_chance(850000)) {
-		c->old_store = false;
-		c->level_1_ppm = c->level_2_ppm = 0;
-	}
 }
 
 static bool scrubs(uint64_t seed, const struct sim_swarm_options *o)
@@ -292,22 +278,15 @@ static bool scrubs(uint64_t seed, const struct sim_swarm_options *o)
 	return o->profile == SIM_SWARM && seed % 7 < 4;
 }
 
-/* By the seed alone: each of the two in every second one. Both need level 3. */
-static void draw_level_3(uint64_t seed, const struct sim_swarm_options *o,
-			 struct sim_cluster_config *c, const struct sim_load_config *l)
+/* By the seed alone: each of the two in every second one. */
+static void draw_admins(uint64_t seed, const struct sim_swarm_options *o,
+			const struct sim_load_config *l)
 {
 	bool drawn = !o->members && !o->attack && o->profile == SIM_SWARM;
 	uint64_t h = seed * 0x9e3779b97f4a7c15ull;
 	bool snapshots = o->snapshots || (drawn && h >> 63);
 	bool shards = o->shards || (drawn && h >> 62 & 1);
 
-	if (!snapshots && !shards)
-		return;
-	if (o->attack ? o->attack != SIM_ATTACK_upgrade && o->attack != SIM_ATTACK_finish
-		      : !(c->members_min && sim_chance(300000))) {
-		c->old_store = false;
-		c->level_1_ppm = c->level_2_ppm = 0;
-	}
 	if (snapshots)
 		sim_snaps_enable(l);
 	if (shards)
@@ -318,8 +297,6 @@ static void draw_changes(struct sim_cluster_config *c, enum sim_load kind)
 {
 	c->members_min = (uint32_t)ONE_OF(1, 3);
 	c->spares = (uint32_t)sim_between(c->nodes == 1 ? 2 : 1, SIM_NODES_MAX - c->nodes);
-	c->level_1_ppm = (uint32_t)ONE_OF(0, 0, 300000);
-	c->level_2_ppm = (uint32_t)ONE_OF(0, 300000);
 	c->dead_after_ns = ONE_OF(0, 2, 5) * NS_PER_S;
 	c->move_rate = ONE_OF(0, 1) * (kind == SIM_LOAD_KV ? 16 : 1024) * 1024;
 }
@@ -424,6 +401,7 @@ static void heal(void)
 	sim_blows_stop();
 	sim_traps_set(0, 0);
 	sim_operator_stop();
+	sim_upgrade_stop();
 	sim_door_set_busy(false);
 	sim_snaps_stop();
 	sim_shards_stop();
@@ -451,6 +429,7 @@ static void heal(void)
 			      (double)oldest_ns() / NS_PER_S);
 	}
 	sim_trackers_judge(); /* before nodes restart, because a reset would hide a lost hint */
+	sim_upgrade_await();
 	sim_scrub_stop();
 	sim_nemesis_heal_all();
 	if (!sim_run_until(is_at_rest, REST_MAX_NS))
@@ -531,31 +510,36 @@ static void fill_result(struct sim_result *r, uint64_t judged, uint64_t fs_judge
 	memcpy(r->sights, sim_sights, sizeof(r->sights));
 }
 
-static void choose_age(uint64_t seed, const struct sim_swarm_options *o, struct sim_cluster_config *c,
-		       struct sim_load_config *load)
+/* By the seed alone: a third of the stores are old, unless their load needs the newest level. */
+static uint32_t draw_level(uint64_t seed, enum sim_load kind, const struct sim_swarm_options *o)
 {
-	c->level = KV_LEVEL;
-	if (c->door == SIM_DOOR_CLOSED)
-		c->level_1_ppm = 0;
-	else
-		c->old_store = o->attack ? o->attack != SIM_ATTACK_finish : seed / 30 % 2;
-	load->large = o->attack ? o->attack == SIM_ATTACK_finish
-				: seed % 3 == 0 && o->profile == SIM_SWARM;
-	if (load->large && seed % 7 != 0) /* an old store refuses them */
-		c->old_store = false;
+	uint64_t h = seed * 0xd1342543de82ef95ull >> 32;
+	uint32_t higher = KV_LEVEL_SHARDS + (uint32_t)(h / 9 % (KV_LEVEL - KV_LEVEL_SHARDS));
+
+	if (kind == SIM_LOAD_FSYNC || stands_alone(kind))
+		return KV_LEVEL;
+	if (o->level)
+		return o->level;
+	if (o->attack == SIM_ATTACK_upgrade)
+		return 1;
+	if (o->attack == SIM_ATTACK_finish)
+		return higher;
+	if (o->attack || o->patches || o->profile == SIM_QUIET || kind == SIM_LOAD_LEASES || h % 3)
+		return KV_LEVEL;
+	return h % 9 ? higher : 1;
 }
 
-/* The nodes run today's program, but nobody has finished the upgrade. */
-static bool stays_a_level_behind(uint64_t seed, enum sim_load kind)
+static void choose_age(uint64_t seed, enum sim_load kind, const struct sim_swarm_options *o,
+		       struct sim_cluster_config *c)
 {
-	return seed % 13 == 5 && kind != SIM_LOAD_VOLUMES &&
-	       !has_tenant(kind);
+	c->level = draw_level(seed, kind, o);
+	if (c->level == 1 && c->door == SIM_DOOR_CLOSED)
+		c->level = KV_LEVEL_SHARDS;
+	c->is_unfinished = c->level == 1 && seed % 5 == 0;
 }
 
 static void favour_patches(struct sim_cluster_config *c)
 {
-	c->level = KV_LEVEL;
-	c->old_ppm = c->level_1_ppm = c->level_2_ppm = c->old_store = 0;
 	c->flush_bytes = 4 * 1024;
 	c->retain_bytes = 1;
 	sim_nemesis_favour_lags();
@@ -610,6 +594,7 @@ static void conclude(uint64_t seed, const struct sim_swarm_options *o, uint64_t 
 	out->leased_ns = leased;
 	out->moving_ns = sim_tally.shard_taken[SIM_SHARD_RECORDED] ? safety : 0;
 	out->changing_ns = cluster.members_min ? safety : 0;
+	out->first_level = cluster.level;
 	out->level = level;
 	out->volumes = cluster.volumes;
 	out->fenced = sim_guarded_refusals() > 0;
@@ -647,7 +632,9 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		kind = SIM_LOAD_KV;
 	if (o->attack)
 		sim_attack_configure(o->attack, &cluster, &load);
-	choose_age(seed, o, &cluster, &load);
+	choose_age(seed, kind, o, &cluster);
+	load.large = o->attack ? o->attack == SIM_ATTACK_finish
+			       : seed % 3 == 0 && o->profile == SIM_SWARM;
 	if (kind != SIM_LOAD_KV && kind != SIM_LOAD_BOTH)
 		load.clients = 0;
 	draw_fs(&fs, kind, o);
@@ -656,7 +643,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	else if (fs.mounts && o->profile == SIM_SWARM)
 		draw_leases(&cluster, &fs);
 	if (kind == SIM_LOAD_VIEWS)
-		draw_views(&cluster, &fs);
+		draw_views(&fs);
 	if (kind == SIM_LOAD_CLOSE)
 		draw_close(&cluster, &fs, o);
 	if (kind == SIM_LOAD_FSYNC)
@@ -665,7 +652,7 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 		lighten(&load, &fs);
 	if (scrubs(seed, o))
 		sim_scrub_draw(&cluster);
-	draw_level_3(seed, o, &cluster, &load);
+	draw_admins(seed, o, &load);
 	draw_cells(seed, o, &cluster);
 	draw_disks(seed, o, &cluster);
 	draw_volumes(kind, &cluster, &fs);
@@ -673,8 +660,6 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	if (!o->attack && cluster.segment_bytes == 256 * 1024)
 		cluster.segment_bytes *= 2;
 	hsim_interval_ns = draw_handovers(seed, kind, o);
-	if (stays_a_level_behind(seed, kind))
-		cluster.level = KV_LEVEL_HISTORIES;
 	if (o->patches)
 		favour_patches(&cluster);
 	if (!safety)
@@ -688,6 +673,8 @@ void sim_swarm_run(uint64_t seed, const struct sim_swarm_options *o, struct sim_
 	if (!sim_run_until(is_ready, READY_MAX_NS))
 		sim_violation("the cluster did not become ready");
 	start_loads(kind, &load, &fs);
+	if (o->profile != SIM_QUIET)
+		sim_upgrade_start();
 	start_faults(seed, o, &fs);
 	sim_run(sim_now() + safety);
 	conclude(seed, o, safety, out);

@@ -43,6 +43,7 @@ struct sim_swarm_options {
 	bool no_clients;    /* QUIET: an idle cluster */
 	enum sim_load load;
 	enum sim_membership members;
+	uint32_t level;		       /* at which the store begins; 0: drawn */
 	bool snapshots, shards, cells; /* else they are drawn */
 	bool patches;		       /* many of them */
 	bool has_door; /* else it is drawn */
@@ -57,7 +58,7 @@ struct sim_result {
 	uint64_t fs_calls, fs_ok, fs_failed, fs_unknown, fs_judged;
 	uint64_t steps, entries, batches, elections, snapshots;
 	uint64_t hash;
-	uint32_t level; /* in force when the safety phase ends */
+	uint32_t first_level, level; /* in force when the safety phase begins, and when it ends */
 	bool fenced; /* a change of a program that had lost its lock */
 	bool volumes, scrubs, narrow_links;
 	uint64_t faults[SIM_FAULT_COUNT];

@@ -48,7 +48,7 @@ batch() {
 a_batch_fails_for_missing_kinds() {
 	local out
 
-	! out=$("$BUILD/paxfs-sim" --all-kinds --calm --seeds 1 --seconds 1) &&
+	! out=$("$BUILD/paxfs-sim" --all-kinds --calm --level 8 --seeds 1 --seconds 1) &&
 		[[ $out == *'lacks the load of cache=fsync'*'lacks nodes killed'*'lacks a majority'* ]] &&
 		[[ $out != *'lacks the load of keys'* ]] && echo "1 passed, 0 failed" && return
 	echo "FAILED: --all-kinds misjudges a calm seed"

@@ -46,7 +46,7 @@ static const struct {
 	[SIM_ATTACK_uncut] = {0, 0, TRAP(UNCUT) | TRAP(STILL_UNCUT), 900000},
 	[SIM_ATTACK_decay] = {TASK(MEMBERS) | TASK(LEAD) | TASK(UNDO), 1000, 0, 0},
 	[SIM_ATTACK_upgrade] = {TASK(JOIN), 2000, TRAP(BLOW), 300000},
-	[SIM_ATTACK_finish] = {TASK(FINISH) | TASK(MEMBERS), 500, TRAP(BLOW), 300000},
+	[SIM_ATTACK_finish] = {TASK(MEMBERS), 500, TRAP(BLOW), 300000},
 	[SIM_ATTACK_steps] = {TASK(MEMBERS) | TASK(UNDO) | TASK(DRAIN), 300, TRAP(BLOW), 150000},
 	[SIM_ATTACK_minority] = {TASK(MEMBERS), 500, TRAP(MINORITY), 700000},
 	[SIM_ATTACK_return] = {TASK(MEMBERS) | TASK(REPLACE), 500,
@@ -86,9 +86,6 @@ bool sim_attack_changes_members(enum sim_attack a)
 static void configure_changes(enum sim_attack a, struct sim_cluster_config *c)
 {
 	c->spares = SIM_NODES_MAX - c->nodes;
-	c->level_1_ppm = a == SIM_ATTACK_upgrade ? 400000 : 0;
-	if (a == SIM_ATTACK_upgrade || a == SIM_ATTACK_finish)
-		c->level_2_ppm = a == SIM_ATTACK_finish ? 300000 : 0;
 	if (a == SIM_ATTACK_replace || a == SIM_ATTACK_damage || a == SIM_ATTACK_decay)
 		c->members_min = 3;
 	if (a == SIM_ATTACK_crowd) {

@@ -26,8 +26,8 @@ struct sim_load_config;
 	X(outrun, "a deposed leader dies when its engine has entries that its log has not")         \
 	X(rot, "replicas are damaged and engines lost, beside other faults; all must heal")         \
 	X(decay, "the same while groups move")                                                      \
-	X(upgrade, "blows at each step of the upgrade and of joining, among nodes of level 1")      \
-	X(finish, "the same from level 2 to 3, among nodes of level 2 and moves")                   \
+	X(upgrade, "blows at each step of the upgrade from level 1, and of joining")                \
+	X(finish, "the same from a higher level, among moves")                                      \
 	X(steps, "kills, freezes and power cuts at each step of a move")                            \
 	X(minority, "a minority accepts a STOP, the move is undone, and a leader adopts it")        \
 	X(return, "old majorities, replaced leaders and clients come back much later")              \

@@ -35,8 +35,6 @@ struct paxos_message;
 	X(AT_STEWARD, "blows at the steward")                                                       \
 	X(AT_ALL, "power cuts at a step")                                                           \
 	X(WITHOUT, "upgrades that left a node behind")                                              \
-	X(OLD_LEADS, "reigns of level 1 beside a marked node")                                      \
-	X(CUT_OFF, "greetings of level 3 to older nodes")                                           \
 	X(GROWN, "groups of one that grew")                                                         \
 	X(DISJOINT, "moves that kept no member")                                                    \
 	X(IN_DOUBT, "STOPs amid a two-phase commit")                                                \

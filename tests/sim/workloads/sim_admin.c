@@ -49,33 +49,30 @@ struct admin sim_admin(struct sim_client_env *e, uint64_t timeout_ns)
 			      .timeout_ns = timeout_ns};
 }
 
-/* As older releases do, so that runs meet levels 1 and 2, and the upgrade under faults. */
+/* `init` stops at the level of an old store; sim_level.c lowers the marks. */
 SIM_WRAP(int, kv_steer_call,
 	 (const struct kv_steer_route *route, const struct kv_steer *q, struct buf *papers,
 	  struct msg *m))
 {
 	struct kv_steer sent = *q;
-	int err;
 
-	if (q->op == KV_STEER_FINISH && sim_cluster.cfg.old_store && !sim_cluster.ready)
-		return ERR_UNSUPPORTED;
-	if (q->op == KV_STEER_FINISH && sim_cluster.cfg.level_2_ppm && !sim_cluster.ready)
-		sent.number = 0;
-	if (q->op == KV_STEER_FINISH && sent.number > sim_cluster.cfg.level)
+	if (q->op != KV_STEER_FINISH)
+		return __real_kv_steer_call(route, q, papers, m);
+	if (!sim_cluster.ready && sent.number > sim_cluster.cfg.level)
 		sent.number = sim_cluster.cfg.level;
-	if (q->op == KV_STEER_FINISH)
-		sim_level_on_asked(kv_steer_level(&sent));
-	err = __real_kv_steer_call(route, &sent, papers, m);
-	if (err || q->op != KV_STEER_FINISH || sim_cluster.ready)
-		return err;
-	/* After this error, `init` leaves the file system at version 2. */
-	return sent.number < KV_LEVEL || sim_chance(400000) ? ERR_UNSUPPORTED : 0;
+	if (sent.number == 1)
+		return 0;
+	sim_level_on_asked(kv_steer_level(&sent));
+	return __real_kv_steer_call(route, &sent, papers, m);
 }
 
 static bool is_raised;
 
+/* Old stores, and two new ones in five, begin with version 2 of the file system. */
 SIM_WRAP(int, fs_raise_both, (const struct fs_backend *b, struct msg *m))
 {
+	if (!sim_cluster.ready && (sim_cluster.cfg.level < KV_LEVEL || sim_chance(400000)))
+		return 0;
 	if (!is_raised)
 		sim_fault_note(SIM_FAULT_NEAR);
 	is_raised = true;
@@ -84,9 +81,7 @@ SIM_WRAP(int, fs_raise_both, (const struct fs_backend *b, struct msg *m))
 
 int sim_admin_raise_sometimes(const struct fs_backend *b)
 {
-	bool may = sim_level_in_force() == KV_LEVEL;
-
-	return may && sim_chance(200000) ? fs_raise_both(b, NULL) : 0;
+	return sim_level_in_force() == KV_LEVEL && sim_chance(200000) ? fs_raise_both(b, NULL) : 0;
 }
 
 int sim_admin_raise_again(const struct fs_backend *b)
@@ -113,8 +108,7 @@ void sim_admin_make_cluster(struct sim_client_env *e)
 					   : cluster_init(&a, endpoints, &c.options, &res, &m);
 	if (err)
 		sim_violation("the cluster cannot be made: %s: %s", err_text(err), m.text);
-	if (!cfg->old_store && !cfg->level_1_ppm && !cfg->level_2_ppm &&
-	    sim_level_in_force() != cfg->level)
+	if (sim_level_in_force() != cfg->level)
 		sim_violation("a new store begins at level %u", sim_level_in_force());
 	if (cfg->door == SIM_DOOR_CLOSED && sim_roster()->access.door != KV_DOOR_CLOSED)
 		sim_violation("`create` leaves the store open");

@@ -229,10 +229,8 @@ static void try_to_close(struct sim_client_env *e)
 	struct msg m = {""};
 	int err;
 
-	if (sim_roster()->level == 1) {
-		(void)sim_steer(e, &(struct kv_steer){.op = KV_STEER_FINISH});
+	if (sim_roster()->level == 1)
 		return;
-	}
 	err = cluster_close(&a, sim_roster(), &c, &m);
 	sim_trace("close: %s", !err ? "done" : m.text[0] ? m.text : err_text(err));
 	cluster_close_release(&c);

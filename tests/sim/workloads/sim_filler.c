@@ -465,7 +465,7 @@ static bool all_are_well(void)
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
 		const struct sim_node *n = &sim_cluster.nodes[i];
 
-		if (sim_node_belongs(n) && (!sim_node_well(n) || n->level_1 || n->level_2))
+		if (sim_node_belongs(n) && !sim_node_well(n))
 			return false;
 	}
 	return true;

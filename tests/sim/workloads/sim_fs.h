@@ -27,7 +27,6 @@ struct sim_fs_config {
 	bool views;	       /* the load of sim_views.h instead */
 	bool close;	       /* the load of sim_close.h instead */
 	bool fsync;	       /* some mounts of the load are those of sim_fsync.h */
-	bool defers;	       /* most of those have sessions with a deferral */
 	bool strikes;	       /* these two kill and evict their mounts, and fail flushes */
 	uint32_t pieces_ppm;   /* of mounts: they commit in tiny pieces */
 };

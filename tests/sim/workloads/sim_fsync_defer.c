@@ -13,7 +13,7 @@ static struct fsim_mount *mounts[FSIM_MOUNTS_MAX];
 void ysim_draw_deferral(struct fsim_mount *m)
 {
 	mounts[m->number - 1] = m;
-	m->deferral_ns = fsim_cfg.defers && m->cache_fsync && sim_chance(800000) ? DEFERRAL_NS : 0;
+	m->deferral_ns = m->cache_fsync && sim_chance(800000) ? DEFERRAL_NS : 0;
 	m->lock_deferral_ns = m->cache_fsync ? 0 : DEFERRAL_NS;
 	m->was_overdue = false;
 	sim_fs_stats.fsync[SIM_FSYNC_DEFERS] += m->deferral_ns != 0;
@@ -58,18 +58,4 @@ SIM_WRAP(void, kv__defer_expires, (uint64_t id, const char *obstructs))
 	sim_fs_stats.fsync[SIM_FSYNC_CLAIM_ENDS] += obstructs && strstr(obstructs, "a call");
 	sim_fs_stats.fsync[SIM_FSYNC_ASKING_ENDS] += obstructs && strstr(obstructs, "a lock");
 	__real_kv__defer_expires(id, obstructs);
-}
-
-/* In other seeds, mounts send neither of these requests, like released ones. */
-SIM_WRAP(int, kv_client_claims, (struct kv_client * c, uint32_t group, kv_claim_fn *fn, void *ctx))
-{
-	if (!fsim_cfg.defers && !sim_self()->machine->disk)
-		return 0;
-	return __real_kv_client_claims(c, group, fn, ctx);
-}
-
-SIM_WRAP(void, hold__need_space, (struct fs * fs, uint32_t volume))
-{
-	if (fsim_cfg.defers)
-		__real_hold__need_space(fs, volume);
 }

@@ -3,7 +3,6 @@
 #include "base/check.h"
 #include "base/err.h"
 #include "kv/node/node_internal.h"
-#include "kv/roster/steward.h"
 #include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_nemesis.h"
 #include "tests/sim/sim_members.h"
@@ -20,8 +19,6 @@ static struct {
 } operators[OPERATORS_MAX];
 
 static uint64_t enabled, gap_ns;
-static uint32_t first_level; /* that they go to from level 1 */
-static uint32_t hasty_ppm; /* of attempts to finish: with --without */
 static struct {
 	bool due;
 	uint32_t group;
@@ -86,63 +83,6 @@ static uint32_t some_count(void)
 	return sim_chance(300000) ? 5 : 3;
 }
 
-/* ---- the upgrade ---- */
-
-static bool leads_some_group(const struct sim_node *n)
-{
-	for (uint32_t group = 0; group <= sim_groups(); group++)
-		if (sim_cluster_leader(group) == n->id)
-			return true;
-	return false;
-}
-
-static bool is_below(const struct sim_node *n, uint32_t level)
-{
-	return n && (n->level_1 || (n->level_2 && level > KV_LEVEL_ROSTER));
-}
-
-/* Programs change while it is being finished, also back to older ones. A node that is passed over must
- * not lead, but it goes on running. */
-static void upgrade(struct sim_client_env *e, uint32_t level)
-{
-	struct kv_steer q = {KV_STEER_FINISH, .number = level};
-	const struct kv_roster *r = sim_roster();
-	bool hasty = sim_chance(hasty_ppm);
-
-	for (uint32_t i = 0; i < r->node_count && q.without_count < KV_WITHOUT_MAX; i++) {
-		uint32_t id = r->nodes[i].id;
-		const struct sim_node *n = sim_node_of(id);
-
-		if (n && sim_node_up(n) && !is_below(n, level))
-			continue;
-		/* One that answers cannot be passed over, but it may wake with the old program. */
-		if (n && n->proc && n->level_2 && level > KV_LEVEL_ROSTER && sim_nemesis_has_room()) {
-			if (hasty && q.without_count == 0)
-				sim_attack_freeze(n->id, KV_SILENT_NS + NS_PER_S);
-			else
-				sim_attack_kill(n->id, sim_below(200 * NS_PER_MS));
-		}
-		if (hasty) {
-			if (n && leads_some_group(n) && sim_nemesis_has_room())
-				sim_attack_freeze(n->id, sim_between(NS_PER_S / 2, 2 * NS_PER_S));
-			sim_level_pass_over(id);
-			q.without[q.without_count++] = id;
-		} else if (n && n->level_1 && sim_nemesis_has_room()) {
-			sim_attack_kill(n->id, sim_below(200 * NS_PER_MS));
-		}
-	}
-	if (sim_steer(e, &q) == 0 && !sim_cluster.cfg.level_2_ppm && sim_level_in_force() < level)
-		sim_violation("the upgrade is called finished at level %u", sim_level_in_force());
-}
-
-static void finish(struct sim_client_env *e)
-{
-	uint32_t level = sim_cluster.cfg.level;
-
-	for (uint64_t left = sim_between(1, 4); left > 0 && sim_level_in_force() < level; left--)
-		upgrade(e, level);
-}
-
 /* ---- nodes ---- */
 
 static void join(struct sim_client_env *e)
@@ -159,8 +99,6 @@ static void tidy_up(struct sim_client_env *e)
 	struct kv_roster_node listed = sim_roster()->nodes[sim_below(sim_roster()->node_count)];
 	struct sim_node *n = sim_node_of(listed.id);
 
-	if (n && n->level_1 && sim_nemesis_has_room())
-		sim_attack_kill(n->id, 0);
 	if (listed.state == KV_NODE_ACTIVE)
 		return;
 	if (listed.state != KV_NODE_GONE && sim_chance(400000))
@@ -205,7 +143,7 @@ static void lose_disk(struct sim_client_env *e)
 		ask(e, (struct kv_steer){.op = KV_STEER_REPLACE, .node = id}, SIM_FAULT_REPLACE);
 }
 
-/* A node that knows only level 1 refuses to start elsewhere. */
+/* A node that has only its first layout refuses to start elsewhere. */
 static bool may_move(const struct sim_node *n)
 {
 	return n->spare || (sim_node_up(n) && n->kv->membership.roster_saved > KV_ROSTER_MARKED);
@@ -279,7 +217,6 @@ static void (*const tasks[SIM_TASK_COUNT])(struct sim_client_env *e) = {
 	[SIM_TASK_MEMBERS] = members, [SIM_TASK_UNDO] = undo,
 	[SIM_TASK_LEAD] = lead,	      [SIM_TASK_REPLICAS] = replicas,
 	[SIM_TASK_BALANCE] = balance, [SIM_TASK_ADDRESS] = change_address,
-	[SIM_TASK_FINISH] = finish,
 };
 
 static enum sim_task some_task(void)
@@ -294,10 +231,8 @@ static enum sim_task some_task(void)
 
 static void operate(struct sim_client_env *e)
 {
-	while (sim_roster()->level == 1) {
-		upgrade(e, first_level);
-		fiber_sleep(sim_below(4 * LOOK_NS));
-	}
+	while (sim_roster()->level == 1)
+		fiber_sleep(LOOK_NS);
 	join(e);
 	for (;;) {
 		uint64_t at = sim_now() + 1 + sim_below(2 * gap_ns);
@@ -321,9 +256,6 @@ void sim_operator_start(uint64_t set, uint64_t ns)
 
 	enabled = set | 1u << SIM_TASK_JOIN;
 	gap_ns = ns;
-	hasty_ppm = sim_chance(600000) ? 800000 : 0;
-	first_level = set >> SIM_TASK_FINISH & 1 || sim_chance(500000) ? KV_LEVEL_ROSTER
-								       : sim_cluster.cfg.level;
 	for (uint32_t i = 0; i < count; i++) {
 		sim_machine_init(&operators[i].machine, FIRST_MACHINE + i, NULL);
 		operators[i].env.fn = operate;
@@ -333,15 +265,10 @@ void sim_operator_start(uint64_t set, uint64_t ns)
 	}
 }
 
-/* Their last act: all nodes get today's program. */
 void sim_operator_stop(void)
 {
 	for (uint32_t i = 0; i < OPERATORS_MAX && operators[i].proc; i++) {
 		sim_proc_kill(operators[i].proc);
 		operators[i].proc = NULL;
 	}
-	sim_cluster.cfg.level_1_ppm = sim_cluster.cfg.level_2_ppm = 0;
-	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
-		if (is_below(&sim_cluster.nodes[i], KV_LEVEL))
-			sim_attack_kill(i, 0);
 }

@@ -162,7 +162,7 @@ static bool may_seem_its_own(const struct kv_client *c)
 	return false;
 }
 
-/* A released client may know only the groups of `init`. */
+/* A client with an old map may know only the groups of `init`. */
 SIM_WRAP(int, kv__session_end,
 	 (struct kv_client *c, uint64_t id, const uint32_t *groups, uint32_t n, uint64_t deadline_ns))
 {

@@ -4,7 +4,8 @@
 # tests. run.sh [NAME...] runs those; PICK=n runs n of them, picked afresh. --quick (`make test-full`): all patches must
 # apply, and those in QUICK be caught by the first QUICK_SEEDS seeds, whatever time they take.
 # PART=k/n runs the k-th of n parts; runs may go side by side. NOTE=1 writes the seed that caught a mutant
-# into its patch, and later runs try that seed first.
+# into its patch, and later runs try that seed first. SEEDS=n tries at most n further seeds.
+# DONE=FILE skips the mutants that FILE names, and adds each one that is caught: such a run can resume.
 # Ends in `N passed, N failed`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -19,7 +20,8 @@ QUICK+=" grant-deposed-votes grant-while-queued grant-stale-model"
 QUICK+=" view-lost-update view-write-skew view-phantom close-unlock-own-file claim-write-overtakes"
 QUICK+=" crash-repeats-truncation csi-deletes-after-refusal tally-trusts-itself upgrade-drops-sync-error"
 QUICK_SEEDS=40
-seeds=1000000
+seeds=${SEEDS:-1000000}
+DONE=${DONE:-/dev/null}
 SIM_JOBS=${SIM_JOBS:-1}
 root=$PWD
 work=$root/$BUILD/mutants
@@ -174,6 +176,7 @@ run_one() {
 		passed=$((passed + 1))
 		echo "| $name | $text | $((SECONDS - start)) s | $by |"
 		rm -f "$work/$name".{out,log}
+		echo "$name" >>"$DONE"
 	else
 		failed=$((failed + 1))
 		echo "| $name | $text | **$verdict $((SECONDS - start)) s** | |"
@@ -239,7 +242,7 @@ copy_tree
 echo "| mutant | what is wrong | caught after | by |"
 echo "| --- | --- | --- | --- |"
 for name in "${names[@]}"; do
-	run_one "$name"
+	grep -qsxF "$name" "$DONE" || run_one "$name"
 done
 echo "$passed passed, $failed failed"
 [ "$failed" -eq 0 ]

@@ -266,11 +266,12 @@ test_page_cache_of_cache_fsync_beside_the_release() {
 	done
 	in_both_roles pagerace --mix all --seconds 3 --round-ms 500
 }
-test_a_released_command_rescues() {
+test_only_this_command_rescues_the_newest_level() {
 	endpoints
 	kill_node 2
 	kill_node 3
-	"$RELEASE" rescue --dead 2,3 --yes
+	exits 1 'not supported' "$RELEASE" rescue --dead 2,3 --yes
+	px rescue --dead 2,3 --yes
 	level_is "$NEWEST_LEVEL"
 	no_node_doubts_its_data
 }

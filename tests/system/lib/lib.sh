@@ -68,7 +68,11 @@ version_2_up() {
 	"$PAXFS" local grow --data "$T/data"
 	EP=$(store_endpoints)
 	export PAXFS_ENDPOINTS=$EP
+	# Its mount has died with a deleted file open, which fsck would report for a moment.
+	"$PAXFS" clients --evict "$("$PAXFS" locks -o json | jq -e '.[0].session')"
+	until_true 60 has_no_orphan
 }
+has_no_orphan() { "$PAXFS" fsck --repair -o json | jq -e '.orphans == 0'; }
 store_up() { # store_up [NODES [GROUPS]]
 	local mount=(--mount "$MNT" ${MOUNT_OPTIONS:+--mount-options "$MOUNT_OPTIONS"})
 	! confined || mount=()

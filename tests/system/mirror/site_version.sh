@@ -13,6 +13,7 @@ remount() { at "$1" umount "$T/$1/mnt" && site_up "$1"; } # the new mount has re
 test_start() {
 	unpack_store level7 "$T/a"
 	site_up a
+	chmod u-s "$A/many/file1" # the mount of a standby would hide this bit
 	site_up b --nodes 1 --groups 2 --standby
 	random_file "$T/tail" 64K
 	write_tail "$A/old"
@@ -30,7 +31,7 @@ test_a_standby_of_version_2_is_promoted() {
 	remount c
 	has_tail "$T/c/mnt/old"
 	has_tail "$T/c/mnt/new"
-	at c fsck
+	until_true 60 at c fsck # once the orphan of the packed store is gone
 }
 test_the_standby_takes_the_version() {
 	version_is a 2
@@ -50,7 +51,7 @@ test_a_promotion_to_an_older_step_serves_new_files() {
 	remount b
 	has_tail "$B/old"
 	has_tail "$B/new"
-	at b fsck
+	until_true 60 at b fsck
 }
 
 run_tests

@@ -100,11 +100,16 @@ test_far_stripes_and_copies() {
 	local id
 	new_hosts
 	unpack_store level7
-	rm "$T"/data/{local.json,n1/owner*} # so the store is open to the other hosts
+	"$PAXFS" local up --data "$T/data" --mount "$MNT"
+	"$PAXFS" access close --yes -e "$(store_endpoints)" # a local store stays on loopback
+	EP=$(store_endpoints) grant_mounts
+	"$PAXFS" local down --data "$T/data"
+	rm "$T/data/local.json"
 	wired_node 1
 	until_true 60 "$PAXFS" status
 	for id in 2 3; do
-		start_on $id n$id "$PAXFS" node --listen "$NET.$id:7000" --join "$NET.1:7000" --data "$T/data/n$id"
+		"$PAXFS" access grant node n$id >"$T/token"
+		start_on $id n$id "$PAXFS" node --listen "$NET.$id:7000" --token-file "$T/token" --data "$T/data/n$id"
 		until_true 60 grep "as node $id" "$T/data/n$id.log"
 	done
 	"$PAXFS" balance --on --wait

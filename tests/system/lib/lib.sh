@@ -63,6 +63,7 @@ unpack_store() { # unpack_store NAME [PARENT [ADDRESS]]: a store of tests/stores
 }
 # Only a packed store still has version 2 of the file system. It gets three nodes, and its balancer is off.
 version_2_up() {
+	rm -f "$PAXFS_KEY_DIR"/*.pin # an earlier case may have closed the same store
 	unpack_store level7
 	"$PAXFS" local up --data "$T/data" --mount "$MNT"
 	"$PAXFS" local grow --data "$T/data"

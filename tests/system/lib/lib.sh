@@ -67,6 +67,8 @@ version_2_up() {
 	unpack_store level7
 	"$PAXFS" local up --data "$T/data" --mount "$MNT"
 	"$PAXFS" local grow --data "$T/data"
+	"$PAXFS" local down --data "$T/data" # so the mount leaves the process of node 1
+	"$PAXFS" local up --data "$T/data"
 	EP=$(store_endpoints)
 	export PAXFS_ENDPOINTS=$EP
 	# Its mount has died with a deleted file open, which fsck would report for a moment.

@@ -92,11 +92,14 @@ static uint32_t unconfirmed_member(const struct kv_survey *s, const struct kv_ro
 	return 0;
 }
 
-/* A group's level rises only when its epoch ends, so the move cannot wait for that. */
+/* A group's level rises only when its epoch ends, so the move cannot wait for that. A new group
+ * has a low level, too, but no records to lose. */
 bool kv_kept_predates_tallies(const struct kv_survey *s, const struct kv_roster *r, uint32_t group)
 {
 	uint32_t leader = kv_survey_leader(s, r, group);
 
+	if (group != 0 && kv_roster_count_shards(r, group) == 0)
+		return false;
 	return leader && !kv_has(kv_survey_replica(s, leader, group)->level, KV_FEATURE_TALLY_VOTES) &&
 	       drops_a_copy(s, r, group, &r->groups[group].target);
 }

@@ -107,7 +107,7 @@ void steward__finish(struct kv_steward *s, struct kv_roster *next)
 		return;
 	for (uint32_t group = 0; group < next->group_count; group++)
 		logged += steward__newest(s, group) != NULL;
-	if (logged == 0 && check_majorities(s, NULL) != 0) /* only marked nodes report */
+	if (logged == 0 && check_majorities(s, NULL) != 0)
 		return;
 	if (steward__newest(s, 0)) {
 		next->level = KV_LEVEL_ROSTER;

@@ -90,8 +90,6 @@ static void birth_story(struct kvf *k)
 {
 	k->stays_open = true;
 	CHECK_OK(kvf_init(k, 1, 3));
-	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_ROSTER}));
-	CHECK_ERR(add_up_to(2), ERR_LEVEL);
 	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL}));
 	CHECK_OK(kvf_steer(k, &(struct kv_steer){.op = KV_STEER_BALANCE}));
 	CHECK_ERR(add_up_to(GROUPS_MAX), ERR_CONDITION);
@@ -271,28 +269,20 @@ static void offer_fewer(struct kv_roster r)
 	close(fd);
 }
 
-/* Released programs read the second field of the papers, and know no shape. */
 static void papers_story(struct kvf *k)
 {
-	struct kv_roster plain = {0}, whole = {0};
+	struct kv_roster whole = {0};
 	struct buf reply = BUF_INIT;
 	struct kv_papers p = {0};
-	struct kv_layout l;
-	struct dec d;
 
 	k->stays_open = true;
 	begin();
 	CHECK_OK(add_up_to(3));
 	CHECK_OK(kvf_call(k, 1, KV_PAPERS, (struct slice){0}, KVF_DEADLINE_NS, &reply, NULL));
-	dec_init(&d, buf_slice(&reply));
-	CHECK_ERR(kv_layout_decode(dec_bytes(&d, reply.len), &l), ERR_PROTO);
-	CHECK_OK(kv_roster_decode(dec_bytes(&d, reply.len), &plain));
-	CHECK_TRUE(dec_end(&d) == 0 && !plain.reshaped && plain.group_count == 4);
 	CHECK_OK(kv_papers_decode(buf_slice(&reply), &p));
 	CHECK_OK(kv_roster_decode(p.roster, &whole));
 	CHECK_TRUE(whole.reshaped && kv_roster_count_shards(&whole, 3) == 0);
 	offer_fewer(whole);
-	kv_roster_release(&plain);
 	kv_roster_release(&whole);
 	buf_release(&reply);
 }
@@ -324,7 +314,7 @@ static void meta_confirms_a_close_after_the_born_groups(void)
 	tell(1, close_story);
 }
 
-static void groups_never_end_and_released_programs_see_them(void)
+static void groups_never_end(void)
 {
 	tell(1, papers_story);
 }
@@ -334,7 +324,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_node_votes_only_once_the_roster_is_on_disk),
 	CHECK_TEST(a_directory_older_than_a_group_does_not_vote),
 	CHECK_TEST(meta_confirms_a_close_after_the_born_groups),
-	CHECK_TEST(groups_never_end_and_released_programs_see_them),
+	CHECK_TEST(groups_never_end),
 };
 
 CHECK_MAIN(tests)

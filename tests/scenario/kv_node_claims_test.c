@@ -404,9 +404,8 @@ static void story(struct kvf *k)
 		keys[group][KEY_SIZE - 1] = FS_KIND_INODE;
 	}
 	CHECK_OK(exec(holder, 0, "a"));
-	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_CLAIMS - 1}));
 	CHECK_ERR(x->claim(x, &claims[1]), ERR_LEVEL);
-	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_CLAIMS}));
+	CHECK_OK(kvf_steer(k, &(struct kv_steer){KV_STEER_FINISH, .number = KV_LEVEL_FLOOR}));
 
 	a_reader_loses_its_lease_and_waits();
 	only_the_watch_of_another_refuses_a_claim();

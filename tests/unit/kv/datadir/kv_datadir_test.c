@@ -158,7 +158,7 @@ static void a_damaged_identity_is_told(void)
 	snprintf(path, sizeof(path), "%s/node.copy", root);
 	CHECK_OK(unlink(path));
 	snprintf(path, sizeof(path), "%s/node", root);
-	CHECK_INT_EQ(truncate(path, 20), 0);
+	CHECK_INT_EQ(truncate(path, 18), 0);
 	CHECK_ERR(open_dir(1), ERR_CORRUPT);
 	CHECK_CONTAINS(m.text, path);
 }

@@ -122,7 +122,7 @@ make_killed-0.2.0() {
 	holds groups 'any(.groups[]; .move == "copying")'
 	kill_all
 }
-# That version repeats an aborted transfer under the same generation. Only a range delete hides the first try's keys.
+# That version repeats an aborted transfer under the same generation, which it first deletes by range.
 make_killed-0.4.0() {
 	with_a_tree init 1
 	"$paxfs" balance --off

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Version 0.4.0 repeats an aborted transfer under the same generation, where only a range delete hides the keys of
-# the first try. Node 3 of the packed store has such keys. It hides them, and purges them once.
+# the first try. Node 3 of the packed store has such range deletes, and purges them once. RocksDB has merged the keys
+# away by then; kv_engine_scans_test makes sure that some remain.
 # shellcheck source=tests/system/lib/elastic_lib.sh
 . "$(dirname "$0")/../lib/elastic_lib.sh"
 # shellcheck source=tests/stores/nodes.sh
@@ -15,12 +16,16 @@ stop() {
 # shellcheck disable=SC2317 # called by until_true
 has_staged() { data_files 3 "$T/value" 2000000 | grep .; }
 same() { "$PROG/replicasame" "$EP" 30; }
+has_range_deletes() { grep -qF rocksdb.range_del "$T"/data/n3/engine/*.sst; }
+is_purged() { ! has_range_deletes; }
 
 test_upgrade() {
 	unpack_nodes killed-0.4.0
+	has_range_deletes
 	for n in 1 2 3; do serve $n; done
 	same
 	soon grep "$PURGED" "$T/data/n3.log"
+	soon is_purged
 	same
 }
 test_this_version_needs_no_purge() {

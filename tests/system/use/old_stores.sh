@@ -12,7 +12,12 @@ ip link set lo up
 . "$(dirname "$0")/../lib/page_lib.sh"
 # shellcheck source=tests/stores/tree.sh
 . "$STORES/tree.sh"
+CLEANUP=leave
 
+leave() {
+	umount -l "$T/data/n1" 2>/dev/null
+	end_sites
+}
 unpack() { tar -C "${2:-$T}" -xJf "$STORES/$1.tar.xz" && fill_holes "${2:-$T}/data/n1"; } # unpack NAME [DIR]
 up() { "$PAXFS" local up --data "$T/data" --mount "$MNT"; }
 same_tree() { list_tree "${2:-$MNT}" | diff -au "$STORES/$1.list" -; } # same_tree NAME [DIR]

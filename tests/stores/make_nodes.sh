@@ -31,7 +31,10 @@ serve() { # serve NODE [OPTION...]
 }
 stop() { # stop SIGNAL NODE...: the mount is node 0
 	local n chosen=()
-	for n in "${@:2}"; do chosen+=("${pids[n]}") && unset 'pids[n]'; done
+	for n in "${@:2}"; do
+		chosen+=("${pids[n]}")
+		unset 'pids[n]'
+	done
 	kill "-$1" "${chosen[@]}"
 	wait "${chosen[@]}" 2>/dev/null || [ "$1" = KILL ]
 }

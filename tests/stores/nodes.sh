@@ -13,7 +13,7 @@ unpack_nodes() { # unpack_nodes NAME: in place of the last store
 }
 is_at_level_8() { holds upgrade '.level == 8'; }
 has_the_tree() { list_tree "$MNT/tree" | diff -au "$T/list" -; }
-has_all_acked() { (cd "$MNT" && xargs cat) <"$T/acked" | diff -au "$T/acked" -; } # each file holds its name
+has_all_acked() { (cd "$MNT" && xargs -a "$T/acked" cat) | diff -au "$T/acked" -; } # each file holds its name
 copies_agree() {
 	soon tallies_are_confirmed
 	px scrub --wait -t 120 -o json | jq -e '.findings == []'

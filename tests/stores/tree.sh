@@ -29,7 +29,7 @@ fill_tree() {
 # that pass these tests of find.
 list_tree() (
 	cd "$1" || exit 1
-	export LC_ALL=C
+	local -x LC_ALL=C
 	find . -mindepth 1 \( -type d -printf '%P %y %m %U %G\n' -o -printf '%P %y %m %U %G %n %s %Ts %l\n' \) | sort
 	find . -type f "${@:2}" -print0 | sort -z | xargs -0 sha256sum
 	getfattr -R -h -d -m 'user\.' . | sed '/^$/d'

@@ -133,8 +133,8 @@ test_archives_serve_as_a_base() {
 	list_tree "$MNT" >"$T/list"
 	cd "$T"
 	for version in 0.{3,4,5}.0; do
-		px backup $version/today.tar --base $version/next.tar -o json | jq -e '.sequence == 2'
-		px restore $version/{full,next,today}.tar --into restored
+		px backup "$version"/today.tar --base "$version"/next.tar -o json | jq -e '.sequence == 2'
+		px restore "$version"/{full,next,today}.tar --into restored
 		list_tree "$MNT/restored" | diff -au list -
 		rm -r "$MNT/restored"
 	done

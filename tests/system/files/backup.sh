@@ -2,11 +2,11 @@
 # paxfs backup and paxfs restore: a chain into a store of another shape, two tars, bad archives, interruptions.
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
-# shellcheck source=tests/stores/tree.sh
-. "$STORES/tree.sh"
 
 OTHER=$T/other
 export TMPDIR=$T LC_ALL=C
+# shellcheck source=tests/stores/tree.sh
+. "$STORES/tree.sh"
 restore() { "$PAXFS" restore --endpoints "$(cat "$OTHER/data/endpoints")" "$@"; }
 snapshots() { "$PAXFS" snapshot ls -o json | jq -r '.snapshots[].name'; }
 no_snapshot() { [ -z "$(snapshots)" ]; }
@@ -346,14 +346,14 @@ test_archives_of_the_releases() { # old_clusters.sh uses them as bases
 	cd "$T/released"
 	tar -xJf "$STORES/archives.tar.xz" --exclude data
 	for version in 0.{3,4,5}.0; do
-		"$PAXFS" backup --verify $version/{full,next}.tar
-		restores_as_listed $version <(gzip -1 <$version/full.tar) $version/next.tar
-		restore $version/{full,next}.tar --path many/numbers.too --into link.$version
+		"$PAXFS" backup --verify "$version"/{full,next}.tar
+		restores_as_listed "$version" <(gzip -1 <"$version"/full.tar) "$version"/next.tar
+		restore "$version"/{full,next}.tar --path many/numbers.too --into link."$version"
 		seq 15000 | cmp - "$OTHER/mnt/link.$version"
 	done
 	for version in 0.{4,5}.0; do
-		restores_as_listed $version 0.3.0/{full,next}.tar $version/mixed.tar
-		restore $version/docs.tar.zst --into part.$version
+		restores_as_listed "$version" 0.3.0/{full,next}.tar "$version"/mixed.tar
+		restore "$version"/docs.tar.zst --into part."$version"
 		diff <(cd "$OTHER/mnt/part.$version" && grep -r . | sort) <(printf 'er/moved:3\nshort:short\n')
 	done
 	STATUS=4 refused 'omits a directory whose path exceeds' restore 0.5.0/omits.tar --into omits

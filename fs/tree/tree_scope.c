@@ -418,7 +418,7 @@ int tree__scope_new(const struct fs_tree_pair *p, fs_ino old_top, fs_ino new_top
 	if (err == ERR_STALE && p->new_is_live) /* a directory has vanished meanwhile */
 		return 0;
 	/* Damage may lie outside the tree. Otherwise the walk names its path. */
-	return err == ERR_LIMIT || err == ERR_CORRUPT ? 0 : err;
+	return err == ERR_UNSUPPORTED || err == ERR_LIMIT || err == ERR_CORRUPT ? 0 : err;
 }
 
 void tree__scope_free(struct tree_scope *s)

@@ -473,7 +473,7 @@ FSC_CASE(a_diff_of_snapshots_visits_only_changed_names)
 	t = next_diff(&s, 0, "M t/acl/second;M t/many/third;M t/tool;");
 	CHECK_TRUE(t.met == 7 && t.full_searches == 1);
 	set(&s, "t/plain", FS_SET_UID, (struct fs_attr){.uid = 1});
-	CHECK_TRUE(next_diff(&s, ERR_LIMIT, "M t/plain;").met > 300);
+	CHECK_TRUE(next_diff(&s, ERR_UNSUPPORTED, "M t/plain;").met > 300);
 	for (unsigned i = 0; i < 200; i++) { /* more than one request lists */
 		snprintf(path, sizeof(path), "t/many/f%u", i);
 		set(&s, path, FS_SET_UID, (struct fs_attr){.uid = 1});

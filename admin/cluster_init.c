@@ -355,7 +355,7 @@ int cluster_init(struct admin *a, const char *endpoints, const struct cluster_in
 		err = wait_and_format(&r, endpoints);
 	if (admin_is_unreachable(err) && a->host->explain_timeout)
 		a->host->explain_timeout(a, endpoints, m);
-	if (!err && (r.formatted || o->closed))
+	if (!err && (r.formatted || o->closed || r.layout.version == KV_ROSTER_BORN))
 		err = finish(&r, endpoints);
 	/* A standby takes its source's version. */
 	if (!err && r.formatted && !o->standby && kv_has(r.level, KV_FEATURE_NEAR_STRIPES))

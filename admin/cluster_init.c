@@ -285,7 +285,7 @@ static uint32_t level_for(const struct init_run *r)
 	return r->layout.version == KV_ROSTER_BORN ? KV_LEVEL_FLOOR : KV_LEVEL_ROSTER;
 }
 
-/* A cluster with a node of an older version stays at that node's level. */
+/* A cluster with a node of the last release stays at that node's level. */
 static int finish(struct init_run *r, const char *endpoints)
 {
 	struct kv_steer_route route = {r->transport, r->env, endpoints,
@@ -306,9 +306,9 @@ static int finish(struct init_run *r, const char *endpoints)
 	if (!err)
 		err = kv_steer_call(&route, &q, &reply, r->msg);
 	buf_release(&reply);
-	if (err && err != ERR_UNSUPPORTED)
+	if (err)
 		return msg_wrap(r->msg, err, "the store works, but needs `paxfs upgrade --finish`");
-	r->level = err ? 0 : q.number;
+	r->level = q.number;
 	return 0;
 }
 

@@ -135,7 +135,7 @@ static struct kv_steer_route postponed(const struct kv_steer_route *route, uint6
 	return later.deadline_ns < route->deadline_ns ? *route : later;
 }
 
-/* A node refuses the question if it is too old, or if it has yet to learn of the token. */
+/* A node refuses the question if it has yet to learn of the token. */
 int kv_claim_check_call(const struct kv_steer_route *route, const struct net_secret *token,
 			const struct kv_steer *join, struct msg *m)
 {

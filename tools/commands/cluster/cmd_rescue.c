@@ -71,8 +71,7 @@ static int ensure_root(struct cli_session *s, const struct kv_rescue *r)
 			 "run this command again", err_text(err));
 }
 
-/* The rescue may have lost the file system's version, or its counter. A standby has no version.
- * Nodes of 0.7.0 may be below level 8, and then no file has near stripes. */
+/* The rescue may have lost the file system's version, or its counter. A standby has no version. */
 static int ensure_version(struct cli_session *s, const struct kv_rescue *r)
 {
 	struct msg m = {""};
@@ -80,7 +79,7 @@ static int ensure_version(struct cli_session *s, const struct kv_rescue *r)
 
 	if (r->mark > KV_LEVEL_NEAR_STRIPES) /* the upgrade was finished */
 		err = fs_raise_version(&s->backend, &m);
-	if ((!err || err == ERR_RANGE) && kv_has(r->mark, KV_FEATURE_NEAR_STRIPES))
+	if (!err || err == ERR_RANGE)
 		err = fs_restore_version(&s->backend, &m);
 	if (!err || err == ERR_READ_ONLY)
 		return CLI_OK;

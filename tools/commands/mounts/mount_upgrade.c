@@ -134,8 +134,7 @@ static int tell_no_anchor(const struct mount_row *row)
 			"another program runs this mount. For `paxfs node --mount`, restart that node. "
 			"For a Kubernetes volume, update the driver");
 	else
-		msg_set(&m, 0, "run this command in the mount's network namespace. A mount of 0.6 or "
-			       "older needs a remount");
+		msg_set(&m, 0, "run this command in the mount's network namespace");
 	queue_watch_free(w);
 	return cli_error(CLI_FAILED, CANNOT "%s", row->place, m.text);
 }

@@ -223,8 +223,8 @@ int cluster_close(struct admin *a, const struct kv_roster *r, struct cluster_clo
 		return 0;
 	}
 	if (r->level < KV_LEVEL_ROSTER)
-		return msg_set(m, ERR_CONDITION, "a store at level %u cannot be closed: upgrade all "
-			       "nodes, then run `paxfs upgrade --finish`", r->level);
+		return msg_set(m, ERR_CONDITION, "a store at level %u cannot be closed: see "
+			       "`paxfs upgrade`", r->level);
 	c->enrolment.addresses = c->addresses = admin_addresses(r, 0);
 	c->enrolment.expected = c->expected;
 	err = c->hooks->prepare ? c->hooks->prepare(c) : 0;

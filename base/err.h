@@ -53,7 +53,7 @@
 	X(OUTCOME, 88, "the session ended before the answer came; the outcome is unknown")         \
 	X(CONFLICT, 89, "others have changed files that the transaction used")                     \
 	X(LIMIT, 90, "the transaction exceeds a limit")                                            \
-	X(LEVEL, 91, "this needs a finished upgrade: run `paxfs upgrade --finish`")                \
+	X(LEVEL, 91, "the store has not reached the needed level: see `paxfs upgrade`")            \
 	/* files */                                                                                \
 	X(NOT_FOUND, 100, "no such file or key")                                                   \
 	X(EXISTS, 101, "already exists")                                                           \

@@ -380,7 +380,7 @@ int mirror_restore(struct mirror *mi, uint64_t id, struct msg *m)
 		return err ? err : mirror_vouch(mi, m);
 	err = mirror_check_space(mi, id, 0, m);
 	if (err == ERR_NOSPACE && lacks_reverts && id == mi->site.latest_id)
-		msg_add(m, ". After `paxfs upgrade --finish`, an undo can reuse the old blocks");
+		msg_add(m, ". With the nodes of this version, an undo can reuse the old blocks");
 	return err;
 }
 

@@ -133,9 +133,9 @@ static int explain(const struct mount_view *v, int err, struct msg *m)
 			       "the transaction" UNCHANGED);
 	if (err == ERR_LEVEL)
 		return msg_set(m, err,
-			       "the transaction is too large for a store whose upgrade is not finished "
+			       "the transaction is too large for a group that has not reached its level "
 			       "(%u changed keys, %u checks, %u groups, %u MiB)" UNCHANGED
-			       ": run `paxfs upgrade --finish`, or split the transaction",
+			       ": see `paxfs upgrade`, or split the transaction",
 			       TXN_MUTS_MAX, TXN_CONDS_MAX, TXN_GROUPS_MAX, COMMAND_SIZE_MAX >> 20);
 	if (text_of(err))
 		return msg_set(m, err, "%s", text_of(err));

@@ -96,7 +96,7 @@ static int on_enrol(struct request *x)
 			       "directory");
 	if (first && n->roster.level == 1)
 		return msg_set(&x->m, ERR_CONDITION,
-			       "a store at level 1 cannot close: first run `paxfs upgrade --finish`");
+			       "a store at level 1 cannot close: see `paxfs upgrade`");
 	err = kv__keys_enrol(n, x->body.p, NULL, &creator, &x->m);
 	net_public_format(&creator, text);
 	if (first && n->gate.keys.cluster_secret)

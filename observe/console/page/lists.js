@@ -126,7 +126,7 @@ function decision({text, age_seconds}) {
 function restText({balancer, nodes, groups}) {
 	const pinned = groups.filter(group => group.pinned).length;
 	if (!balancer.can_move)
-		return 'Moves need `paxfs upgrade --finish`.';
+		return 'Moves wait for the level of the store: see `paxfs upgrade`.';
 	if (!groups[0].leader)
 		return 'Nothing can move while group 0 has no leader.';
 	if (nodes.some(node => !node.up && node.state === 'active'))

@@ -154,12 +154,17 @@ static void start_other_release(uint32_t level, const uint8_t *cluster)
 
 static void older_story(struct kvf *k)
 {
+	char copy[sizeof(k->nodes[1].dir) + 16];
+
 	make_store(true);
+	snprintf(copy, sizeof(copy), "%s/node.copy", k->nodes[1].dir);
+	CHECK_OK(unlink(copy)); /* an opening would write it */
 	for (uint32_t level = 1; level < KV_LEVEL_FLOOR; level++) {
 		start_other_release(level, k->layout.cluster);
 		CHECK_ERR(kvf_start(k, 1), ERR_CONDITION);
 		CHECK_CONTAINS(k->error.text, "runs paxfs 0.6 or older: stop all nodes first");
 		CHECK_U64_EQ(stored_mark(1), 1);
+		CHECK_TRUE(access(copy, F_OK) != 0);
 		kvf_kill(k, 2);
 	}
 	start_other_release(KV_LEVEL_FLOOR, k->layout.cluster);

@@ -26,6 +26,8 @@ struct kv_node;
 struct node_conn;
 struct node_peer;
 
+struct datadir;
+
 struct node_gate {
 	struct kv_stance stance;
 	struct net_guard inward, outward;
@@ -60,8 +62,8 @@ int kv__keys_enrol(struct kv_node *n, const uint8_t secret[NET_KEY_SIZE],
 /* Stores a copy of @keys, and shows them on new connections. */
 int kv__keys_replace(struct kv_node *n, const struct kv_keyfile *keys, struct msg *m);
 void kv__keys_mend(struct kv_node *n, struct datadir_mended *sum); /* the file, from memory */
-/* For calls before kv__keys_load(); the caller frees it. NULL: the store is not closed. */
-struct net_badge *kv__keys_stored_badge(const struct kv_node *n);
+/* For calls before kv__keys_load(); the caller frees it. NULL: there is no key. */
+struct net_badge *kv__keys_stored_badge(const struct datadir *d);
 void kv__keys_take_stance(struct kv_node *n);
 bool kv__keys_mark(struct kv_node *n); /* false: a closed node cannot mark its directory */
 void kv__keys_free(struct kv_node *n);

@@ -51,14 +51,14 @@ bool kv__keys_mark(struct kv_node *n)
 
 /* ---- the file `key` ---- */
 
-static int read_keys(const struct kv_node *n, struct kv_keyfile *keys, struct msg *m)
+static int read_keys(const struct datadir *d, struct kv_keyfile *keys, struct msg *m)
 {
 	char text[KV_KEYFILE_SIZE];
 	size_t len = sizeof(text);
-	int err = datadir_read_secret(&n->dir, DATADIR_KEY, text, &len, m);
+	int err = datadir_read_secret(d, DATADIR_KEY, text, &len, m);
 
 	if (!err && (kv_keyfile_parse(slice_of(text, len), keys) != 0 || !keys->key))
-		err = msg_set(m, ERR_CORRUPT, "%s/%s is damaged", n->dir.path, DATADIR_KEY);
+		err = msg_set(m, ERR_CORRUPT, "%s/%s is damaged", d->path, DATADIR_KEY);
 	explicit_bzero(text, sizeof(text));
 	return err;
 }
@@ -107,13 +107,11 @@ static struct net_badge *badge_of(const struct kv_keyfile *keys)
 	return badge;
 }
 
-struct net_badge *kv__keys_stored_badge(const struct kv_node *n)
+struct net_badge *kv__keys_stored_badge(const struct datadir *d)
 {
 	struct kv_keyfile keys = {};
-	struct net_badge *badge = NULL;
+	struct net_badge *badge = read_keys(d, &keys, NULL) == 0 ? badge_of(&keys) : NULL;
 
-	if (is_closed(n) && read_keys(n, &keys, NULL) == 0)
-		badge = badge_of(&keys);
 	kv_keyfile_release(&keys);
 	return badge;
 }
@@ -238,7 +236,7 @@ static bool has_missed_rotation(const struct kv_node *n)
 static int load_keys(struct kv_node *n, struct msg *m)
 {
 	struct node_gate *g = &n->gate;
-	int err = read_keys(n, &g->keys, m);
+	int err = read_keys(&n->dir, &g->keys, m);
 	bool lost = err == ERR_NOT_FOUND || err == ERR_CORRUPT;
 
 	if ((lost || !err) && has_missed_rotation(n))

@@ -79,54 +79,82 @@ static int ask_all(struct asker *asker, const struct kv_layout *layout, struct m
 
 /* ---- the start ---- */
 
-static bool needs_mark(const struct kv_node *n)
+static bool needs_mark(const struct datadir *d)
 {
-	return n->has_layout && n->dir.level < KV_LEVEL_FLOOR && !n->dir.is_new_store;
+	return d->level < KV_LEVEL_FLOOR && !d->is_new_store;
 }
 
 struct check {
 	struct asker asker;
-	const struct kv_layout *layout;
+	struct net_guard guard; /* it trusts anybody: a false answer can only refuse this start */
+	struct kv_layout layout;
+	bool is_closed;
 	struct msg *m;
 	int err;
 };
+
+/* False: the directory belongs to no store, or its opening will report damage. */
+static bool read_nodes(const struct datadir *d, struct check *c)
+{
+	struct kv_roster roster = {};
+	struct buf b = BUF_INIT;
+	bool found = datadir_read(d, DATADIR_CLUSTER, &b, NULL) == 0 &&
+		     kv_layout_decode(buf_slice(&b), &c->layout) == 0;
+
+	if (found && datadir_read(d, DATADIR_ROSTER, &b, NULL) == 0 &&
+	    kv_roster_decode(buf_slice(&b), &roster) == 0)
+		kv_roster_update_layout(&roster, &c->layout);
+	c->is_closed = d->closed || roster.access.door == KV_DOOR_CLOSED;
+	kv_roster_release(&roster);
+	buf_release(&b);
+	return found;
+}
 
 static void check_main(void *arg)
 {
 	struct check *c = arg;
 
-	c->err = ask_all(&c->asker, c->layout, c->m);
+	c->err = ask_all(&c->asker, &c->layout, c->m);
 	loop_stop(c->asker.loop);
 }
 
 /* The node's own loop must not run before the node is whole. */
-int kv__floor_check(struct kv_node *n, struct msg *m)
+static int run_check(struct check *c)
 {
-	struct net_guard guard = {}; /* it trusts anybody: a false answer can only refuse this start */
-	struct check c = {
-		.asker = {.transport.call = call, .guard = &guard}, .layout = &n->layout, .m = m};
-	struct net_badge *badge;
-	int err;
+	int err = loop_new(&c->asker.loop, c->m);
 
-	if (!needs_mark(n))
-		return 0;
-	err = loop_new(&c.asker.loop, m);
 	if (err)
 		return err;
-	guard.badge = badge = kv__keys_stored_badge(n);
-	err = fiber_start(loop_fibers(c.asker.loop), check_main, &c);
+	err = fiber_start(loop_fibers(c->asker.loop), check_main, c);
 	if (err)
-		msg_set(m, err, "cannot ask the other nodes: %s", err_text(err));
+		msg_set(c->m, err, "cannot ask the other nodes: %s", err_text(err));
 	else
-		loop_run(c.asker.loop);
-	loop_free(c.asker.loop);
-	net_badge_free(badge);
-	return err ? err : c.err;
+		loop_run(c->asker.loop);
+	loop_free(c->asker.loop);
+	return err ? err : c->err;
+}
+
+int kv__floor_check(const char *path, struct msg *m)
+{
+	struct check c = {.asker = {.transport.call = call, .guard = &c.guard}, .m = m};
+	struct datadir d;
+	int err = 0;
+
+	if (datadir_inspect(path, &d, NULL) == 0 && needs_mark(&d) && read_nodes(&d, &c)) {
+		struct net_badge *badge = c.is_closed ? kv__keys_stored_badge(&d) : NULL;
+
+		c.guard.badge = badge;
+		err = run_check(&c);
+		net_badge_free(badge);
+	}
+	kv_layout_release(&c.layout);
+	datadir_close(&d);
+	return err;
 }
 
 int kv__floor_mark(struct kv_node *n, struct msg *m)
 {
-	return needs_mark(n) ? kv__roster_mark(n, KV_LEVEL_FLOOR, m) : 0;
+	return n->has_layout && needs_mark(&n->dir) ? kv__roster_mark(n, KV_LEVEL_FLOOR, m) : 0;
 }
 
 /* ---- a join ---- */

@@ -11,7 +11,7 @@
 struct kv_node;
 
 /* These two belong to a start, and do nothing for a directory that needs no mark. */
-int kv__floor_check(struct kv_node *n, struct msg *m);
+int kv__floor_check(const char *path, struct msg *m); /* before the opening, which may write */
 int kv__floor_mark(struct kv_node *n, struct msg *m); /* with an open engine, for its reserve */
 
 /* For a blank node, on a fiber. It has the mark from its first start, and greets with it. */

@@ -215,6 +215,12 @@ int datadir_open(const char *path, uint32_t node, uint64_t birth, uint64_t wall_
 	return 0;
 }
 
+int datadir_inspect(const char *path, struct datadir *out, struct msg *m)
+{
+	*out = (struct datadir){.path = mem_must_strdup(path), .fd = -1, .lock_fd = -1};
+	return sim_disk_find(path) ? datadir__identity_read(out, 0, m) : ERR_NOT_FOUND;
+}
+
 void datadir_close(struct datadir *d)
 {
 	if (d->path == NULL)

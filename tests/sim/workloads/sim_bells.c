@@ -47,13 +47,19 @@ static struct slice key_of(uint32_t bell, uint8_t out[TXN_KEY_HEAD])
 	return slice_of(out, TXN_KEY_HEAD);
 }
 
+/* The creation of every store counts these. */
+static bool is_no_fault(enum sim_fault f)
+{
+	return f == SIM_FAULT_UPGRADE || f == SIM_FAULT_NEAR;
+}
+
 /* In the end a minority of the nodes is frozen, in any case. */
 static bool no_faults(const struct listener *l)
 {
 	if (*l->c->stop)
 		return false;
 	for (unsigned i = 0; i < SIM_FAULT_COUNT; i++)
-		if (sim_fault_count(i))
+		if (sim_fault_count(i) && !is_no_fault(i))
 			return false;
 	return true;
 }

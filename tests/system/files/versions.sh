@@ -394,7 +394,7 @@ test_a_rescue_with_survivors_of_both_versions() {
 	px scrub --wait # all copies have caught up
 	for node in 3 4 5; do kill_node $node; done
 	px rescue --dead 3,4,5 --yes
-	soon all_on 1,2
+	holds nodes '[.nodes[] | select(.up).id] == [1, 2]'
 	is_rescued
 }
 test_killed_with_a_full_log() {

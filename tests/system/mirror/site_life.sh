@@ -11,6 +11,9 @@ arrives() { at a put file "$1" && until_true 60 has_arrived "$1"; }
 test_an_upgraded_source() {
 	unpack_store level5 "$T/a"
 	site_up a
+	at a local grow --data "$T/a/data"
+	site_down a # so the mount leaves the process of node 1
+	site_up a
 	chmod u-s "$A/many/file1" # the mount of a standby would hide this bit
 	site_up b --nodes 1 --groups 1 --standby
 	refuses 1 'of its own' at a init -e "$(endpoints_of a)" --standby

@@ -11,6 +11,7 @@ arrives() { at a put file "$1" && until_true 60 has_arrived "$1"; }
 test_an_upgraded_source() {
 	unpack_store level5 "$T/a"
 	site_up a
+	at a clients --evict "$(at a locks -o json | jq -e '.[0].session')" # the dead mount of the packed store
 	at a local grow --data "$T/a/data"
 	site_down a # so the mount leaves the process of node 1
 	site_up a

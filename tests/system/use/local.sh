@@ -218,7 +218,7 @@ test_an_interrupted_start_can_be_repeated() {
 }
 has_level_8() { "$PAXFS" upgrade -e "$1" -o json | jq -e '.level >= 8'; }
 test_a_killed_init_reaches_level_8_when_repeated() {
-	local nth=0 status=137 node at
+	local nth=0 status=137 at # the trap needs node
 	trap 'kill $node 2>/dev/null || true' EXIT
 	while [ $status = 137 ]; do
 		: >"$T/address"

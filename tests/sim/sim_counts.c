@@ -91,7 +91,8 @@ static bool all_trust(void)
 
 void sim_counts_await(void)
 {
-	if (!all_trust() && !sim_run_until(all_trust, TRUST_MAX_NS))
+	if (sim_level_in_force() >= KV_LEVEL_TALLY_VOTES && !all_trust() &&
+	    !sim_run_until(all_trust, TRUST_MAX_NS))
 		sim_violation("a sound replica has no trusted tally");
 }
 

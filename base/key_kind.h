@@ -1,4 +1,5 @@
 /* The kinds of stored keys: place (2) | number (8) | kind (1) | rest. fs/README.md has their records.
+ * Nodes check the records that tenants write, so the sizes and offsets that they need are here too.
  * Stores and released programs have these bytes, so none may change. */
 #ifndef PAXFS_BASE_KEY_KIND_H
 #define PAXFS_BASE_KEY_KIND_H
@@ -27,6 +28,44 @@ enum fs_reap_what { FS_REAP_INODE = 1, FS_REAP_DATA = 2, FS_REAP_STAGED = 3 };
 /* As the cleaner in a tenant's record of FS_KIND_MOUNT. No session has this id, and no mount gives
  * work to one that has a cleaner. */
 #define FS_CLEANER_OF_TENANT UINT64_MAX
+
+/* ---- records: sizes and offsets in bytes; fs/format.h builds its fields on them ---- */
+
+#define FS_INODE_SIZE	      128u /* a symlink's target follows */
+#define FS_INODE_ORPHAN_AT    1u   /* behind the record's version */
+#define FS_INODE_TYPE_AT      6u
+#define FS_INODE_DATA_ID_AT   72u
+#define FS_INODE_PARENT_AT    96u
+#define FS_INODE_NAME_HASH_AT 104u
+
+#define FS_DENTRY_SIZE 10u
+#define FS_TIE_BITS    7 /* the low bits of a name's hash are left to its tie */
+#define FS_TIES_MAX    (1u << FS_TIE_BITS)
+
+#define FS_STRIPES_PER_CHUNK   4096u /* bits of one S value */
+#define FS_STRIPES_CHUNK_BYTES (FS_STRIPES_PER_CHUNK / 8u)
+
+#define FS_REAP_SIZE 24u
+#define FS_HOLD_SIZE 8u
+
+#define FS_MOUNT_SIZE	    16u
+#define FS_MOUNT_CURSOR_AT  0u
+#define FS_MOUNT_CLEANER_AT 8u
+
+#define FS_QUEUE_SIZE	    16u
+#define FS_QUEUE_HEAD_AT    0u
+#define FS_QUEUE_CHANGES_AT 8u
+
+#define FS_BATCH_OWNER_AT 0u
+#define FS_BATCH_HEAD	  8u	/* the orphans follow, with 8 bytes each */
+#define FS_BATCH_MAX	  1024u /* orphans */
+
+static_assert(FS_INODE_NAME_HASH_AT + 8 <= FS_INODE_SIZE, "an inode has its name hash");
+static_assert(FS_MOUNT_CLEANER_AT + 8 <= FS_MOUNT_SIZE, "an M record has its cleaner");
+static_assert(FS_QUEUE_CHANGES_AT + 8 <= FS_QUEUE_SIZE, "a Q record has its count of changes");
+static_assert(FS_BATCH_OWNER_AT + 8 <= FS_BATCH_HEAD, "a batch's head has its owner");
+
+/* ---- keys ---- */
 
 static inline uint8_t key_kind(struct slice key) /* 0: it is too short */
 {

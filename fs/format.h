@@ -1,10 +1,12 @@
-/* Keys and records of the file system (README.md has the tables). Pure functions. */
+/* Keys and records of the file system (README.md has the tables). Pure functions.
+ * base/key_kind.h has the sizes and offsets that nodes know too. */
 #ifndef PAXFS_FS_FORMAT_H
 #define PAXFS_FS_FORMAT_H
 
 #include <stdint.h>
 #include <sys/stat.h>
 
+#include "base/key_kind.h"
 #include "base/limits.h"
 #include "base/slice.h"
 #include "fs/fs.h"
@@ -90,10 +92,8 @@ bool fs__key_parse(struct slice key, struct fs_key_parts *out);
 
 /* ---- stripes ---- */
 
-#define FS_BLOCKS_PER_STRIPE   (STRIPE_SIZE / BLOCK_SIZE)
-#define FS_STRIPES_PER_CHUNK   4096u /* bits of one S value */
-#define FS_STRIPES_CHUNK_BYTES (FS_STRIPES_PER_CHUNK / 8u)
-#define FS_FILE_SIZE_MAX       (1ull << 53)
+#define FS_BLOCKS_PER_STRIPE (STRIPE_SIZE / BLOCK_SIZE)
+#define FS_FILE_SIZE_MAX     (1ull << 53)
 
 static_assert(FS_BLOCKS_PER_STRIPE <= TXN_SCAN_ITEMS_MAX, "a DELETE_RANGE empties a stripe");
 
@@ -110,13 +110,11 @@ static inline uint64_t fs__blocks_end(uint64_t size)
 
 /* ---- inode record ---- */
 
-#define FS_INODE_SIZE 128u
-
-#define FS_F_ORPHAN	  ((struct txn_field){.offset = 1, .width = 1})
+#define FS_F_ORPHAN	  ((struct txn_field){.offset = FS_INODE_ORPHAN_AT, .width = 1})
 #define FS_F_XATTRS	  ((struct txn_field){.offset = 2, .width = 1})
 #define FS_F_HOLES	  ((struct txn_field){.offset = 3, .width = 1})
 #define FS_F_PERM	  ((struct txn_field){.offset = 4, .width = 2})
-#define FS_F_TYPE	  ((struct txn_field){.offset = 6, .width = 2})
+#define FS_F_TYPE	  ((struct txn_field){.offset = FS_INODE_TYPE_AT, .width = 2})
 #define FS_F_UID	  ((struct txn_field){.offset = 8, .width = 4})
 #define FS_F_GID	  ((struct txn_field){.offset = 12, .width = 4})
 #define FS_F_NLINK	  ((struct txn_field){.offset = 16, .width = 4})
@@ -125,15 +123,15 @@ static inline uint64_t fs__blocks_end(uint64_t size)
 #define FS_F_MTIME	  ((struct txn_field){.offset = 48, .width = 8, .commutes = true})
 #define FS_F_CTIME	  ((struct txn_field){.offset = 56, .width = 8, .commutes = true})
 #define FS_F_BTIME	  ((struct txn_field){.offset = 64, .width = 8, .commutes = true})
-#define FS_F_DATA_ID	  ((struct txn_field){.offset = 72, .width = 8})
+#define FS_F_DATA_ID	  ((struct txn_field){.offset = FS_INODE_DATA_ID_AT, .width = 8})
 #define FS_F_DATA_VERSION ((struct txn_field){.offset = 80, .width = 8, .commutes = true})
 #define FS_F_PERM_VERSION ((struct txn_field){.offset = 88, .width = 8})
-#define FS_F_PARENT	  ((struct txn_field){.offset = 96, .width = 8})
-#define FS_F_NAME_HASH	  ((struct txn_field){.offset = 104, .width = 8})
+#define FS_F_PARENT	  ((struct txn_field){.offset = FS_INODE_PARENT_AT, .width = 8})
+#define FS_F_NAME_HASH	  ((struct txn_field){.offset = FS_INODE_NAME_HASH_AT, .width = 8})
 #define FS_F_CUT_VERSION  ((struct txn_field){.offset = 112, .width = 8})
 #define FS_F_ATIME_SET	  ((struct txn_field){.offset = 120, .width = 8})
 /* A file has no name hash. No directory's hash has this bit (lock/README.md, "Shared memory"). */
-#define FS_F_SHARED_MEMORY ((struct txn_field){.offset = 104, .width = 1})
+#define FS_F_SHARED_MEMORY ((struct txn_field){.offset = FS_INODE_NAME_HASH_AT, .width = 1})
 #define FS_SHARED_MEMORY   1u
 
 /* Byte 2 of the record. The first one stays when the last attribute goes; the others are exact. */
@@ -176,11 +174,8 @@ static inline uint32_t fs__inode_mode(const struct fs_inode *i)
 
 /* ---- dentry ---- */
 
-#define FS_DENTRY_SIZE 10u
-#define FS_TIE_BITS    7
-#define FS_TIE_MASK    ((1ull << FS_TIE_BITS) - 1)
-#define FS_TIES_MAX    (1u << FS_TIE_BITS)
-#define FS_HASH_FIRST  (1ull << FS_TIE_BITS) /* smaller cookies are "." and ".." */
+#define FS_TIE_MASK   ((1ull << FS_TIE_BITS) - 1)
+#define FS_HASH_FIRST (1ull << FS_TIE_BITS) /* smaller cookies are "." and ".." */
 
 struct fs_dentry {
 	fs_ino ino;
@@ -192,8 +187,7 @@ int fs__dentry_decode(struct slice value, struct fs_dentry *out); /* ERR_CORRUPT
 
 /* ---- G and F records ---- */
 
-#define FS_REAP_SIZE 24u
-#define FS_F_SINCE   ((struct txn_field){.offset = 16, .width = 8, .commutes = true})
+#define FS_F_SINCE    ((struct txn_field){.offset = 16, .width = 8, .commutes = true})
 #define FS_F_ASKED    ((struct txn_field){.offset = 1, .width = 1})
 #define FS_F_LINKABLE ((struct txn_field){.offset = 2, .width = 1})
 #define FS_F_RENEWALS ((struct txn_field){.offset = 4, .width = 4})
@@ -211,9 +205,8 @@ int fs__reap_decode(struct slice value, struct fs_reap *out); /* ERR_CORRUPT */
 
 /* ---- M, Q and H records, under the root's number ---- */
 
-#define FS_MOUNT_SIZE 16u
-#define FS_F_CURSOR   ((struct txn_field){.offset = 0, .width = 8})
-#define FS_F_CLEANER  ((struct txn_field){.offset = 8, .width = 8})
+#define FS_F_CURSOR  ((struct txn_field){.offset = FS_MOUNT_CURSOR_AT, .width = 8})
+#define FS_F_CLEANER ((struct txn_field){.offset = FS_MOUNT_CLEANER_AT, .width = 8})
 struct fs_mount_rec {
 	uint64_t cursor, cleaner;
 };
@@ -221,9 +214,8 @@ void fs__key_mount(struct fs_key *k, uint64_t session);
 void fs__mount_encode(uint8_t out[FS_MOUNT_SIZE], const struct fs_mount_rec *in);
 int fs__mount_decode(struct slice value, struct fs_mount_rec *out); /* ERR_CORRUPT */
 
-#define FS_QUEUE_SIZE 16u
-#define FS_F_HEAD     ((struct txn_field){.offset = 0, .width = 8})
-#define FS_F_CHANGES  ((struct txn_field){.offset = 8, .width = 8, .commutes = true})
+#define FS_F_HEAD    ((struct txn_field){.offset = FS_QUEUE_HEAD_AT, .width = 8})
+#define FS_F_CHANGES ((struct txn_field){.offset = FS_QUEUE_CHANGES_AT, .width = 8, .commutes = true})
 struct fs_queue {
 	uint64_t head, changes;
 };
@@ -231,14 +223,11 @@ void fs__key_queue(struct fs_key *k); /* all batches are behind it, in order */
 void fs__queue_encode(uint8_t out[FS_QUEUE_SIZE], const struct fs_queue *in);
 int fs__queue_decode(struct slice value, struct fs_queue *out); /* ERR_CORRUPT */
 
-#define FS_BATCH_HEAD 8u
-#define FS_BATCH_MAX  1024u /* orphans */
-#define FS_F_OWNER    ((struct txn_field){.offset = 0, .width = 8})
+#define FS_F_OWNER ((struct txn_field){.offset = FS_BATCH_OWNER_AT, .width = 8})
 void fs__key_batch(struct fs_key *k, uint64_t number);
 /* How many orphans; the i-th is at FS_BATCH_HEAD + 8 * i. ERR_CORRUPT. */
 int fs__batch_decode(struct slice value, uint64_t *owner, uint32_t *count);
 
-#define FS_HOLD_SIZE 8u
 void fs__key_hold(struct fs_key *k, fs_ino ino, uint64_t session);
 
 #define FS_F_COUNTER ((struct txn_field){.offset = 0, .width = 8}) /* of KV_KEY_INODES */

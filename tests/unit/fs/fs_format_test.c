@@ -344,6 +344,7 @@ static void fields_are_where_the_codec_has_them(void)
 	CHECK_U64_EQ(field(b, FS_F_ORPHAN), 1);
 	CHECK_U64_EQ(field(b, FS_F_XATTRS), 1);
 	CHECK_U64_EQ(field(b, FS_F_PERM), full.perm);
+	CHECK_U64_EQ(field(b, FS_F_TYPE), full.type);
 	CHECK_U64_EQ(field(b, FS_F_UID), full.uid);
 	CHECK_U64_EQ(field(b, FS_F_GID), full.gid);
 	CHECK_U64_EQ(field(b, FS_F_NLINK), full.nlink);
@@ -358,6 +359,24 @@ static void fields_are_where_the_codec_has_them(void)
 	CHECK_U64_EQ(field(b, FS_F_PARENT), full.parent);
 	CHECK_U64_EQ(field(b, FS_F_ATIME_SET), full.atime_set);
 	CHECK_U64_EQ(field(b, FS_F_NAME_HASH), full.name_hash);
+}
+
+static void fields_of_the_queue_are_where_the_codec_has_them(void)
+{
+	uint8_t mount[FS_MOUNT_SIZE], queue[FS_QUEUE_SIZE], batch[FS_BATCH_HEAD + 8] = {0};
+	uint64_t owner;
+	uint32_t count;
+
+	fs__mount_encode(mount, &(struct fs_mount_rec){.cursor = 1, .cleaner = 2});
+	CHECK_U64_EQ(field(mount, FS_F_CURSOR), 1);
+	CHECK_U64_EQ(field(mount, FS_F_CLEANER), 2);
+	fs__queue_encode(queue, &(struct fs_queue){.head = 3, .changes = 4});
+	CHECK_U64_EQ(field(queue, FS_F_HEAD), 3);
+	CHECK_U64_EQ(field(queue, FS_F_CHANGES), 4);
+	le64_put(batch + FS_F_OWNER.offset, 5);
+	CHECK_OK(fs__batch_decode(slice_of(batch, sizeof(batch)), &owner, &count));
+	CHECK_U64_EQ(owner, 5);
+	CHECK_U64_EQ(count, 1);
 }
 
 static void damaged_inodes_are_refused(void)
@@ -431,6 +450,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(times_out_of_range_stop_at_its_ends),
 	CHECK_TEST(inode_comes_back),
 	CHECK_TEST(fields_are_where_the_codec_has_them),
+	CHECK_TEST(fields_of_the_queue_are_where_the_codec_has_them),
 	CHECK_TEST(damaged_inodes_are_refused),
 	CHECK_TEST(dentry_comes_back),
 	CHECK_TEST(reap_and_system_come_back),

@@ -133,7 +133,7 @@ static bool is_pointer(uint8_t from_kind, const struct txn_read *r)
 {
 	if (from_kind == FS_KIND_DENTRY)
 		return r->offset == 0 && r->ref_kind == FS_KIND_INODE;
-	return from_kind == FS_KIND_INODE && r->offset == DATA_ID_OFFSET &&
+	return from_kind == FS_KIND_INODE && r->offset == FS_INODE_DATA_ID_AT &&
 	       r->ref_kind == FS_KIND_BLOCK;
 }
 

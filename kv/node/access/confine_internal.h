@@ -5,8 +5,7 @@
 #include "kv/node/access/confine.h"
 #include "txn/txn.h"
 
-#define NUMBER_END     KEY_KIND_AT /* bytes of a key: place and number */
-#define DATA_ID_OFFSET 72u	   /* in an inode (fs/format.h) */
+#define NUMBER_END KEY_KIND_AT /* bytes of a key: place and number */
 
 /* What a span belongs to. A writer's request may combine only neighbours in this list, and shared
  * records with nothing. */

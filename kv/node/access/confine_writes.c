@@ -1,19 +1,13 @@
 /* The mutations of a writing tenant. Trusted programs follow its pointers and obey its shared
  * records, so the rules look into values, too. fs/README.md and fs/hold/README.md have the formats.
  */
+#include "base/key_kind.h"
 #include "base/u64.h"
 #include "base/volume_id.h"
 #include "kv/layout.h"
 #include "kv/node/access/confine_internal.h"
 
-#define INODE_SIZE	128u
-#define PARENT_OFFSET	96u
-#define DENTRY_SIZE	10u
-#define TIES		128u /* the low bits of a name's hash are left to its tie */
-#define CHUNK_SIZE	512u /* bytes of an S record */
-#define CHUNKS		(TENANT_FILE_SIZE_MAX / STRIPE_SIZE / (8 * CHUNK_SIZE))
-#define REAP_SIZE	24u
-#define BATCH_MAX	1024u	     /* orphans */
+#define CHUNKS		(TENANT_FILE_SIZE_MAX / STRIPE_SIZE / FS_STRIPES_PER_CHUNK)
 #define NUMBERS_MAX	(3u * 1024u) /* that a mount reserves at once */
 #define META_HEAD(name) (TXN_KEY_HEAD + sizeof(name) - 1)
 
@@ -72,32 +66,35 @@ static bool keeps_pointer(struct confine_trial *j, const struct txn_mut *u, unsi
 	uint64_t number;
 
 	if (u->kind == TXN_PUT)
-		f = (struct txn_field){.width = INODE_SIZE};
+		f = (struct txn_field){.width = FS_INODE_SIZE};
 	if (!meets(f, offset, offset + 8))
 		return true;
 	if (f.offset > offset || f.offset + u->value.len < offset + 8)
 		return false;
-	number = le64_get(u->value.p + offset - f.offset);
-	if (offset == PARENT_OFFSET)
+	number = le64_get(u->value.p + (offset - f.offset));
+	if (offset == FS_INODE_PARENT_AT)
 		return number == 0 || is_inside(j, number, volume);
 	return is_target(j, number, volume);
 }
 
 static bool allows_inode(struct confine_trial *j, const struct txn_mut *u, uint32_t volume)
 {
-	bool is_whole = u->kind == TXN_PUT && u->value.len >= INODE_SIZE &&
-			u->value.len <= INODE_SIZE + FS_SYMLINK_MAX;
+	bool is_whole = u->kind == TXN_PUT && u->value.len >= FS_INODE_SIZE &&
+			u->value.len <= FS_INODE_SIZE + FS_SYMLINK_MAX;
 
-	return (is_whole || changes_field(u)) && keeps_pointer(j, u, DATA_ID_OFFSET, volume) &&
-	       keeps_pointer(j, u, PARENT_OFFSET, volume);
+	return (is_whole || changes_field(u)) && keeps_pointer(j, u, FS_INODE_DATA_ID_AT, volume) &&
+	       keeps_pointer(j, u, FS_INODE_PARENT_AT, volume);
 }
+
+static_assert(FS_INODE_NAME_HASH_AT == FS_INODE_PARENT_AT + 8, "one range guards both");
 
 /* It keeps its version and orphan flag, its type, its data id, and its parent and name hash. */
 static bool allows_root(const struct txn_mut *u)
 {
-	return changes_field(u) && !meets(u->field, 0, 2) && !meets(u->field, 6, 8) &&
-	       !meets(u->field, DATA_ID_OFFSET, DATA_ID_OFFSET + 8) &&
-	       !meets(u->field, PARENT_OFFSET, PARENT_OFFSET + 16);
+	return changes_field(u) && !meets(u->field, 0, FS_INODE_ORPHAN_AT + 1) &&
+	       !meets(u->field, FS_INODE_TYPE_AT, FS_INODE_TYPE_AT + 2) &&
+	       !meets(u->field, FS_INODE_DATA_ID_AT, FS_INODE_DATA_ID_AT + 8) &&
+	       !meets(u->field, FS_INODE_PARENT_AT, FS_INODE_NAME_HASH_AT + 8);
 }
 
 static bool is_text(struct slice s)
@@ -113,15 +110,15 @@ static bool is_name(struct slice rest)
 	if (rest.len < 8)
 		return false;
 	name = slice_of(rest.p + 8, rest.len - 8);
-	return be64_get(rest.p) - 1 < INT64_MAX && be64_get(rest.p) % TIES == 0 && is_text(name) &&
-	       !memchr(name.p, '/', name.len) && !slice_eq(name, slice_str(".")) &&
+	return be64_get(rest.p) - 1 < INT64_MAX && be64_get(rest.p) % FS_TIES_MAX == 0 &&
+	       is_text(name) && !memchr(name.p, '/', name.len) && !slice_eq(name, slice_str(".")) &&
 	       !slice_eq(name, slice_str(".."));
 }
 
 static bool allows_dentry(struct confine_trial *j, const struct txn_mut *u, uint32_t volume)
 {
 	return (u->kind == TXN_PUT || (u->kind == TXN_SET && u->field.offset == 0)) &&
-	       u->value.len == DENTRY_SIZE && is_target(j, le64_get(u->value.p), volume);
+	       u->value.len == FS_DENTRY_SIZE && is_target(j, le64_get(u->value.p), volume);
 }
 
 static bool allows_block(const struct txn_mut *u)
@@ -160,9 +157,10 @@ static bool allows_value(struct confine_trial *j, const struct txn_mut *u, uint3
 	case FS_KIND_DENTRY: return allows_dentry(j, u, volume);
 	case FS_KIND_BLOCK: return allows_block(u);
 	case FS_KIND_STRIPES:
-		return (u->kind == TXN_PUT || u->kind == TXN_OR) && u->value.len <= CHUNK_SIZE &&
+		return (u->kind == TXN_PUT || u->kind == TXN_OR) &&
+		       u->value.len <= FS_STRIPES_CHUNK_BYTES &&
 		       be64_get(u->key.p + TXN_KEY_HEAD) < CHUNKS;
-	case FS_KIND_REAP: return puts_bytes(u, REAP_SIZE) || changes_field(u);
+	case FS_KIND_REAP: return puts_bytes(u, FS_REAP_SIZE) || changes_field(u);
 	default: return u->kind == TXN_PUT || u->kind == TXN_SET;
 	}
 }
@@ -205,7 +203,8 @@ static uint64_t new_batch(const struct txn_mini *m)
 	const struct txn_mut *u = m->muts;
 
 	if (u->key.len != TXN_KEY_HEAD || !confine__is_shared(FS_KIND_QUEUE, u->key, u->to) ||
-	    !is_word(u, TXN_SET, 0) || !expects(m, u->key, 0, le64_get(u->value.p) - 1))
+	    !is_word(u, TXN_SET, FS_QUEUE_HEAD_AT) ||
+	    !expects(m, u->key, FS_QUEUE_HEAD_AT, le64_get(u->value.p) - 1))
 		return 0;
 	return le64_get(u->value.p);
 }
@@ -214,20 +213,25 @@ static uint64_t new_batch(const struct txn_mini *m)
  * orphan open. A new Q has the head 0, and its PUT follows a DELETE (txn_put_always). */
 static bool allows_head(const struct txn_mini *m, const struct txn_mut *u)
 {
-	if (u->kind == TXN_DELETE || (puts_bytes(u, 16) && le64_get(u->value.p) == 0))
+	if (u->kind == TXN_DELETE ||
+	    (puts_bytes(u, FS_QUEUE_SIZE) && le64_get(u->value.p + FS_QUEUE_HEAD_AT) == 0))
 		return is_absent(m, u->key);
-	return (u == m->muts && new_batch(m) != 0) || (is_word(u, TXN_ADD, 8) && u->number == 1);
+	return (u == m->muts && new_batch(m) != 0) ||
+	       (is_word(u, TXN_ADD, FS_QUEUE_CHANGES_AT) && u->number == 1);
 }
 
 static bool lists_own_orphans(struct confine_trial *j, struct slice batch)
 {
-	if (batch.len < 16 || batch.len % 8 != 0 || batch.len > 8 + 8 * BATCH_MAX)
+	if (batch.len < FS_BATCH_HEAD + 8 || batch.len % 8 != 0 ||
+	    batch.len > FS_BATCH_HEAD + 8 * FS_BATCH_MAX)
 		return false;
-	for (size_t at = 8; at < batch.len; at += 8)
+	for (size_t at = FS_BATCH_HEAD; at < batch.len; at += 8)
 		if (!is_target(j, le64_get(batch.p + at), volume_of(le64_get(batch.p + at))))
 			return false;
 	return true;
 }
+
+static_assert(FS_BATCH_OWNER_AT == 0, "a whole batch and a SET of its owner begin alike");
 
 /* Another tenant could not finish the batch. */
 static bool may_own(const struct confine_trial *j, const struct txn_mini *m, struct slice batch)
@@ -235,7 +239,8 @@ static bool may_own(const struct confine_trial *j, const struct txn_mini *m, str
 	uint8_t mount[TXN_KEY_HEAD + 8] = {[NUMBER_END - 1] = 1, FS_KIND_MOUNT};
 
 	be64_put(mount + TXN_KEY_HEAD, le64_get(batch.p));
-	return le64_get(batch.p) == j->client || expects(m, slice_of(mount, sizeof(mount)), 8, 0);
+	return le64_get(batch.p) == j->client ||
+	       expects(m, slice_of(mount, sizeof(mount)), FS_MOUNT_CLEANER_AT, 0);
 }
 
 static bool allows_batch(struct confine_trial *j, const struct txn_mini *m, const struct txn_mut *u)
@@ -243,11 +248,12 @@ static bool allows_batch(struct confine_trial *j, const struct txn_mini *m, cons
 	uint64_t number = be64_get(u->key.p + TXN_KEY_HEAD);
 	bool is_new = number != 0 && number == new_batch(m);
 
-	if (!is_new && !expects(m, u->key, 0, j->client))
+	if (!is_new && !expects(m, u->key, FS_BATCH_OWNER_AT, j->client))
 		return false;
 	if (u->kind == TXN_PUT)
 		return is_new && lists_own_orphans(j, u->value) && may_own(j, m, u->value);
-	return u->kind == TXN_DELETE || (is_word(u, TXN_SET, 0) && may_own(j, m, u->value));
+	return u->kind == TXN_DELETE ||
+	       (is_word(u, TXN_SET, FS_BATCH_OWNER_AT) && may_own(j, m, u->value));
 }
 
 /* Nobody gives a tenant the batches of other volumes, because its M names a cleaner. `fsck --repair`
@@ -256,10 +262,11 @@ static bool allows_mount(const struct confine_trial *j, const struct txn_mut *u)
 {
 	if (be64_get(u->key.p + TXN_KEY_HEAD) != j->client)
 		return false;
-	if (puts_bytes(u, 16))
-		return le64_get(u->value.p) <= INT64_MAX &&
-		       le64_get(u->value.p + 8) == FS_CLEANER_OF_TENANT;
-	return u->kind == TXN_DELETE || (is_word(u, TXN_MAX, 0) && u->number <= INT64_MAX);
+	if (puts_bytes(u, FS_MOUNT_SIZE))
+		return le64_get(u->value.p + FS_MOUNT_CURSOR_AT) <= INT64_MAX &&
+		       le64_get(u->value.p + FS_MOUNT_CLEANER_AT) == FS_CLEANER_OF_TENANT;
+	return u->kind == TXN_DELETE ||
+	       (is_word(u, TXN_MAX, FS_MOUNT_CURSOR_AT) && u->number <= INT64_MAX);
 }
 
 /* It may delete the H of its former sessions. */
@@ -269,7 +276,8 @@ static bool allows_hold(struct confine_trial *j, const struct txn_mut *u)
 
 	return is_target(j, ino, volume_of(ino)) &&
 	       (u->kind == TXN_DELETE ||
-		(puts_bytes(u, 8) && be64_get(u->key.p + TXN_KEY_HEAD + 8) == j->client));
+		(puts_bytes(u, FS_HOLD_SIZE) &&
+		 be64_get(u->key.p + TXN_KEY_HEAD + 8) == j->client));
 }
 
 /* ---- the records of meta ---- */

@@ -436,7 +436,7 @@ const uint8_t *txn__part_kind_at(const struct part *p, const uint8_t *value)
 		(void)dec_u64(&kind);
 		dec_mut(&d, &u, &index);
 		if (u.value.p == value)
-			return dec_rest(&kind).p - 1;
+			return kind.in.p + kind.off - 1;
 	}
 	return NULL;
 }

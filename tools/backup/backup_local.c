@@ -136,7 +136,8 @@ static int push(struct unpacker *u, const struct fs_tree_entry *e)
 		x.value = keep(&l->bytes, e->xattrs[i].value);
 		buf_add(&l->xattrs, &x, sizeof(x));
 	}
-	l->e = (struct fs_tree_entry){.path = (const char *)keep(&l->bytes, path).p,
+	path = keep(&l->bytes, path);
+	l->e = (struct fs_tree_entry){.path = (const char *)path.p,
 				      .depth = e->depth,
 				      .attr = e->attr,
 				      .xattrs = (void *)l->xattrs.data,

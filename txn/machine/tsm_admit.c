@@ -44,7 +44,7 @@ void tsm_command_set_verdict(uint8_t *command, size_t len, uint32_t verdict)
 
 		dec_init(&d, c.parts[i].body);
 		if (dec_u32(&d) & PART_ADDS_DATA) /* the last byte of a number has its low bits */
-			command[dec_rest(&d).p - 1 - command] |= (uint8_t)verdict;
+			command[d.in.p + d.off - 1 - command] |= (uint8_t)verdict;
 	}
 }
 

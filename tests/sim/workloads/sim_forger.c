@@ -125,6 +125,13 @@ static struct slice some_bytes(size_t len)
 	return slice_of(bytes, len);
 }
 
+static const uint8_t *some_raw_bytes(size_t len)
+{
+	struct slice s = some_bytes(len);
+
+	return s.p;
+}
+
 /* ---- mutations ---- */
 
 /* Any kind, at any offset. */
@@ -141,7 +148,7 @@ static void scribble(struct slice key, size_t size)
 		txn_max(&m, key, f, sim_random() >> (64 - 8 * f.width));
 		break;
 	case 2:
-		txn_set(&m, key, f, slice_of(some_bytes(8).p, f.width));
+		txn_set(&m, key, f, slice_of(some_raw_bytes(8), f.width));
 		break;
 	case 3:
 		txn_set_u64(&m, key, word, sim_chance(500000) ? some_number() : sim_below(3));
@@ -342,7 +349,7 @@ static void add_file(void)
 		add_name(sim_chance(300000) ? sim_estate.roots[0] : n, type);
 		break;
 	case 6:
-		put(&k, some_bytes(24).p, 24);
+		put(&k, some_raw_bytes(24), 24);
 		break;
 	case 7:
 		add_data(n);

@@ -48,6 +48,11 @@ static void teardown(void)
 	buf_release(&b);
 }
 
+static bool is_null(struct slice s)
+{
+	return s.p == NULL;
+}
+
 static void decode_buf(void)
 {
 	CHECK_TRUE(buf_ok(&b));
@@ -386,7 +391,7 @@ static void absurd_lengths_fail(void)
 
 	for (size_t i = 0; i < sizeof(lengths) / sizeof(lengths[0]); i++) {
 		dec_init(&d, slice_of(lengths[i], 5));
-		CHECK_NULL(dec_bytes(&d, SIZE_MAX).p);
+		CHECK_TRUE(is_null(dec_bytes(&d, SIZE_MAX)));
 		CHECK_ERR(dec_end(&d), ERR_PROTO);
 	}
 }
@@ -426,7 +431,7 @@ static void errors_stick(void)
 	CHECK_INT_EQ(dec_i64(&d), 0);
 	CHECK_FALSE(dec_bool(&d));
 	CHECK_U64_EQ(dec_count(&d, 10), 0);
-	CHECK_NULL(dec_bytes(&d, 10).p);
+	CHECK_TRUE(is_null(dec_bytes(&d, 10)));
 	CHECK_U64_EQ(d.off, 1);
 	CHECK_ERR(dec_end(&d), ERR_PROTO);
 }

@@ -21,7 +21,8 @@ endif
 CC_KIND := $(call kind_of,$(CC))
 V ?= 0
 Q := $(if $(filter 1,$(V)),,@)
-OPT ?= -O2 -g
+# -g1 gives stack traces their lines. OPT="-O2 -g" makes the same code, and adds variables for a debugger.
+OPT ?= -O2 -g1
 SAN ?=
 
 WARN := -std=c23 -Wall -Wextra -Wpedantic -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wvla \

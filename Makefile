@@ -174,11 +174,15 @@ test_folder = $(strip $(if $(filter tests/unit/%/,$(dir $(1))),\
 # The tests of the engine and of replicas run on RocksDB.
 test_libs = $(call libs_of,$(1)) $(if $(filter kv_engine kv_replica,$(1)),$(BUILD)/libkv_engine_rocks.a)
 
-# There are many of them, and gold links twice as fast. Most test files take longer to optimise than to run, so
-# only a given OPT applies to them. The plain build reports their warnings.
+# There are many of them, and gold links twice as fast.
 TEST_LINKER := $(if $(shell command -v ld.gold),-fuse-ld=gold)
-$(BUILD)/tests/%_test.o: CFLAGS += $(if $(findstring -fsanitize,$(SAN)),-Og -w,\
-	$(if $(filter file,$(origin OPT)),-O0 -U_FORTIFY_SOURCE))
+
+# Most test files take longer to optimise than to run. Fixtures, checkers and the simulator's world run for longer,
+# and -O1 compiles them in two thirds of the time. A given OPT applies to all. The plain build reports their warnings.
+by_default = $(if $(filter file,$(origin OPT)),$(1))
+$(BUILD)/tests/%.o: CFLAGS += $(TEST_OPT)
+$(BUILD)/tests/%.o: TEST_OPT = $(call by_default,-O1)
+$(BUILD)/tests/%_test.o: TEST_OPT = $(if $(findstring -fsanitize,$(SAN)),-Og -w,$(call by_default,-O0 -U_FORTIFY_SOURCE))
 
 .SECONDEXPANSION:
 $(TEST_BIN): $(BUILD)/%: $(BUILD)/%.o $(BUILD)/libtest.a $$(call test_libs,$$(call test_folder,$$*))

@@ -36,7 +36,7 @@ CONVERSION_clang := -Wconversion -Wno-string-conversion
 CPPFLAGS += -I. -D_GNU_SOURCE -MMD -MP -DFUSE_USE_VERSION=314
 # Sanitizers have checks of their own, and FORTIFY needs the optimiser.
 HARDEN := -fPIE -fstack-protector-strong -fstack-clash-protection \
-	$(if $(SAN)$(filter -O0,$(OPT)),,-D_FORTIFY_SOURCE=2)
+	$(if $(SAN)$(filter -O0,$(OPT)),,-D_FORTIFY_SOURCE=3)
 CFLAGS += $(OPT) $(WARN) $(HARDEN) -fno-omit-frame-pointer $(SAN)
 # A variable that nobody initialised then holds the same wild value on every machine.
 CFLAGS += $(if $(findstring -fsanitize,$(SAN)),-ftrivial-auto-var-init=pattern)

@@ -13,13 +13,15 @@
 
 #define MEM_OVERHEAD 16u /* bytes that the allocator adds to a block, on average: for budgets */
 
-void *mem_must_alloc(size_t size); /* zeroed */
-void *mem_must_realloc(void *p, size_t size);
-void *mem_must_dup(const void *p, size_t size); /* size 0 gives a non-NULL pointer */
-char *mem_must_strdup(const char *s);
-char *mem_must_printf(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
-void *mem_try_alloc(size_t size); /* not zeroed */
-void *mem_try_realloc(void *p, size_t size);
+/* alloc_size tells the compiler how large a block is, so _FORTIFY_SOURCE checks copies into it. A
+ * caller may use only the bytes that it has asked for. */
+void *mem_must_alloc(size_t size) __attribute__((alloc_size(1), returns_nonnull)); /* zeroed */
+void *mem_must_realloc(void *p, size_t size) __attribute__((alloc_size(2), returns_nonnull));
+void *mem_must_dup(const void *p, size_t size) __attribute__((alloc_size(2), returns_nonnull));
+char *mem_must_strdup(const char *s) __attribute__((returns_nonnull));
+char *mem_must_printf(const char *fmt, ...) __attribute__((format(printf, 1, 2), returns_nonnull));
+void *mem_try_alloc(size_t size) __attribute__((alloc_size(1))); /* not zeroed */
+void *mem_try_realloc(void *p, size_t size) __attribute__((alloc_size(2)));
 void mem_free(void *p); /* takes NULL */
 
 /* Test hooks. The n-th mem_try_* from now fails (1 = the next); 0 turns it off. */

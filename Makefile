@@ -183,6 +183,8 @@ by_default = $(if $(filter file,$(origin OPT)),$(1))
 $(BUILD)/tests/%.o: CFLAGS += $(TEST_OPT)
 $(BUILD)/tests/%.o: TEST_OPT = $(call by_default,-O1)
 $(BUILD)/tests/%_test.o: TEST_OPT = $(if $(findstring -fsanitize,$(SAN)),-Og -w,$(call by_default,-O0 -U_FORTIFY_SOURCE))
+# It tests the flags of the product.
+$(BUILD)/tests/unit/base/base_bounds_test.o: TEST_OPT =
 
 .SECONDEXPANSION:
 $(TEST_BIN): $(BUILD)/%: $(BUILD)/%.o $(BUILD)/libtest.a $$(call test_libs,$$(call test_folder,$$*))

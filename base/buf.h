@@ -12,8 +12,8 @@
 #include "base/slice.h"
 
 struct buf {
-	uint8_t *data; /* owned; NULL while cap is 0 */
-	size_t len;    /* bytes in use */
+	uint8_t *data COUNTED_BY(cap); /* owned; NULL while cap is 0 */
+	size_t len;		       /* bytes in use */
 	size_t cap;
 	bool failed;
 };

@@ -6,8 +6,22 @@
 #include <stdint.h>
 #include <string.h>
 
+/* With this, UBSan reports an index that leaves a slice or a buffer, even inside a larger block.
+ * Set the count before you use the pointer, and step back only from a pointer to the whole.
+ *
+ * Other builds go without it, because GCC 16.2 evaluates f() twice in f().p, f()->s.p and s[i++].p,
+ * and keeps each slice in memory instead of registers. So give such an expression no side effect.
+ * clang 22 accepts only a count that is declared before its pointer. */
+#define COUNTED_BY(count)
+#if defined(__has_feature) && !defined(__clang__)
+#if __has_feature(undefined_behavior_sanitizer)
+#undef COUNTED_BY
+#define COUNTED_BY(count) __attribute__((counted_by(count)))
+#endif
+#endif
+
 struct slice {
-	const uint8_t *p; /* may be NULL when len is 0 */
+	const uint8_t *p COUNTED_BY(len); /* may be NULL when len is 0 */
 	size_t len;
 };
 

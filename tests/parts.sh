@@ -65,13 +65,15 @@ part() { # part NAME COMMAND...
 # Parts that run side by side: each lane has some, one after the other.
 lanes=()
 lane_parts=()
+behind=()
+behind_parts=()
 lane_add() { # lane_add LANE NAME COMMAND...
 	echo "$2" >>"$logs/$1.lane"
 	printf '%q ' "${@:3}" >"$logs/$2.cmd"
 	lane_parts+=("$2")
 }
 
-lane_start() { # lane_start FILE: of the names of its parts
+lane_start() { # lane_start NAMES: of its parts, one a line
 	local name status
 
 	set -m
@@ -82,7 +84,7 @@ lane_start() { # lane_start FILE: of the names of its parts
 				2>"$logs/$name.time" || status=$?
 			echo "$status" >"$logs/$name.status"
 			echo "($name: $(tail -n 1 "$logs/$name.log"))"
-		done <"$1"
+		done <<<"$1"
 	) &
 	lanes+=($!)
 	set +m
@@ -91,21 +93,25 @@ lane_start() { # lane_start FILE: of the names of its parts
 lanes_kill() {
 	local pid
 
-	for pid in "${lanes[@]}"; do
+	for pid in "${lanes[@]}" "${behind[@]}"; do
 		kill -- -"$pid" 2>/dev/null || true
 	done
 }
 trap 'lanes_kill; exit 1' INT TERM # ended early, it takes them along
 
-lanes_run() { # runs what lane_add has added, and waits for it
-	local lane name
+lanes_start() {
+	local lane
 
-	echo "==== side by side: ${lane_parts[*]}"
 	for lane in "$logs"/*.lane; do
-		lane_start "$lane"
+		lane_start "$(<"$lane")"
+		rm "$lane"
 	done
+}
+
+lanes_wait() {
+	local name
+
 	wait "${lanes[@]}" || true
-	rm "$logs"/*.lane
 	for name in "${lane_parts[@]}"; do
 		echo "==== $name"
 		cat "$logs/$name.log"
@@ -113,6 +119,26 @@ lanes_run() { # runs what lane_add has added, and waits for it
 	done
 	lanes=()
 	lane_parts=()
+}
+
+lanes_run() { # runs what lane_add has added, and waits for it
+	echo "==== side by side: ${lane_parts[*]}"
+	lanes_start
+	lanes_wait
+}
+
+behind_start() { # starts what lane_add has added; other parts and lanes may run until behind_wait
+	echo "==== in the background: ${lane_parts[*]}"
+	lanes_start
+	behind=("${lanes[@]}") behind_parts=("${lane_parts[@]}")
+	lanes=() lane_parts=()
+}
+
+behind_wait() {
+	[ ${#behind[@]} -gt 0 ] || return 0
+	lanes=("${behind[@]}") lane_parts=("${behind_parts[@]}")
+	behind=() behind_parts=()
+	lanes_wait
 }
 
 parts_end() { # parts_end [REASON...]: what was not run, and why; then it is a failure

@@ -8,8 +8,8 @@
 # Nothing here is drawn by chance; that is hunt.sh's. The last line is the sum of all parts, and
 # BUILD/test-results.txt has a line for each.
 #
-# Unit tests and tests on mounts have deadlines. So they start only after all compilers, analysers and
-# simulators have ended.
+# Unit tests and tests on mounts have deadlines. So they start only after the build, and analysers and
+# simulators run before them. In `make test`, those run beside them instead, on idle processors only.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=tests/parts.sh
@@ -45,19 +45,20 @@ build() {
 }
 
 # In lanes side by side, because some of these use only one processor.
-without_deadlines() {
-	lane_add lint lint "${make_part[@]}" LINT_FILES="$lint_scripts" lint
-	[ "$size" = check ] || lane_add lint-c lint-c "${make_part[@]}" LINT_FILES="$lint_sources" lint-c
+add_lanes_without_deadlines() { # add_lanes_without_deadlines [WRAPPER]
+	local make=("$@" "${make_part[@]}")
+
+	lane_add lint lint "${make[@]}" LINT_FILES="$lint_scripts" lint
+	[ "$size" = check ] || lane_add lint-c lint-c "${make[@]}" LINT_FILES="$lint_sources" lint-c
 	if [ "$size" = full ]; then
-		lane_add sim sim "${make_part[@]}" sim-test
-		lane_add sim mutants "${make_part[@]}" mutants-quick
-		lane_add sim models "${make_part[@]}" models
-		lane_add lint lint-clang "${make_part[@]}" lint-clang
-		lane_add lint fuzz-regress "${make_part[@]}" fuzz-regress
+		lane_add sim sim "${make[@]}" sim-test
+		lane_add sim mutants "${make[@]}" mutants-quick
+		lane_add sim models "${make[@]}" models
+		lane_add lint lint-clang "${make[@]}" lint-clang
+		lane_add lint fuzz-regress "${make[@]}" fuzz-regress
 	else
-		lane_add sim sim "${make_part[@]}" sim-quick
+		lane_add sim sim "${make[@]}" sim-quick
 	fi
-	lanes_run
 }
 
 unit_tests() {
@@ -98,9 +99,16 @@ on_mounts() {
 mkdir -p "$BUILD"
 parts_begin "$BUILD/test-results.txt"
 if build; then
-	without_deadlines
+	if [ "$size" = quick ] && tests/when_idle.sh true; then
+		add_lanes_without_deadlines tests/when_idle.sh
+		behind_start
+	else
+		add_lanes_without_deadlines
+		lanes_run
+	fi
 	unit_tests
 	[ "$size" = check ] || on_mounts
+	behind_wait
 fi
 # shellcheck disable=SC2119 # what cannot run is skipped
 parts_end

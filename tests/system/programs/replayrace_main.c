@@ -38,7 +38,7 @@ static long now_us(void)
 /* A request for a name that drifts to a longer one lacks its last bytes. */
 static const char *name_of(int pair, int side)
 {
-	static char names[2][16];
+	static char names[2][32];
 
 	(void)snprintf(names[side], sizeof(names[side]), "%d%c%s", FIRST_NAME + pair, 'a' + side,
 		       side && pair % 3 == 0 ? ".old" : "");

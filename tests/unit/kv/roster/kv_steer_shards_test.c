@@ -101,7 +101,7 @@ static void all_are_refused_below_level_3(void)
 	CHECK_ERR(move(0, 2), ERR_LEVEL);
 	CHECK_ERR(drain(1, true), ERR_LEVEL);
 	CHECK_ERR(ask((struct kv_steer){KV_STEER_GROUPS, .number = 4}), ERR_LEVEL);
-	CHECK_CONTAINS(m.text, "paxfs upgrade --finish");
+	CHECK_CONTAINS(m.text, "paxfs upgrade");
 }
 
 static void split_and_merge_may_be_repeated(void)

@@ -21,8 +21,7 @@ QUICK_POINTS := log_promise log_after_write log_roll flush_after patch_moving sn
 .PHONY: failpoints-build failpoints failpoints-quick failover kill-rounds
 failpoints-build: $(BUILD)/failpoints/paxfs ## Build paxfs with failpoints, in build/failpoints/
 
-RUN_FAILPOINTS = BUILD=$(BUILD) tests/system/run.sh failpoints failpoints_shards failpoints_patch failpoints_change failpoints_data \
-	failpoints_floor
+RUN_FAILPOINTS = BUILD=$(BUILD) tests/system/run.sh failpoints failpoints_shards failpoints_patch failpoints_change failpoints_data failpoints_floor
 failpoints: all helpers failpoints-build ## Hit every failpoint (a fresh few; ALL=1 all; POINTS="..." these)
 	@$(RUN_FAILPOINTS)
 

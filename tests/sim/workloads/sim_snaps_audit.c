@@ -1,6 +1,7 @@
 /* When the faults are over: the catalog comes to rest and tells the truth, the store takes a snapshot,
  * and dropping all leaves nothing behind. */
 #include "kv/changes.h"
+#include "kv/node/node_internal.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/workloads/sim_snaps_internal.h"
@@ -204,6 +205,20 @@ static const char *drop_all(const struct kv_snaps *l)
 	return l->count ? "dropped ones stay in the catalog" : sim_snapshot_remains();
 }
 
+/* After the last revocation, the janitor cleans up and leaves. That changes the store. */
+static const char *judge_janitor(const struct kv_snaps *)
+{
+	const struct kv_access *a = &sim_roster()->access;
+
+	for (const struct kv_pass *p = a->passes; p < a->passes + a->pass_count; p++)
+		if (p->state != KV_PASS_REVOKED && (p->tenancy.writes || kv_pass_may_hold(p)))
+			return NULL;
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
+		if (sim_cluster.nodes[i].kv && sim_cluster.nodes[i].kv->sessions.janitor.running)
+			return "the janitor does not leave";
+	return NULL;
+}
+
 /* ---- the auditor ---- */
 
 static void audit(struct sim_client_env *e)
@@ -222,6 +237,8 @@ static void clean_up(struct sim_client_env *e)
 	snaps__connect(&auditor);
 	take_last();
 	await(judge_queries, CLEAN_NS);
+	if (sim_rescue_forked)
+		await(judge_janitor, CLEAN_NS);
 	before = live_state();
 	await(drop_all, CLEAN_NS);
 	if (!sim_rescue_forked)

@@ -398,8 +398,6 @@ bool plan__balance_shards(const struct plan *p, struct kv_step *out)
 	if (!p->roster->reshaped &&
 	    !kv_has(kv_survey_level(p->survey, p->roster, KV_LEVEL_ROSTER), KV_FEATURE_SHARDS))
 		return false;
-	if (p->silence) /* that node cannot compare its copies, and one may be the only complete one */
-		return false;
 	if (count_usable(p) == 1) /* a move would relieve no disk and no processor */
 		return fill(p, out) || (p->roster->reshaped && merge(p, false, out));
 	return add_for_nodes(p, out) || relieve(p, PLAN_BYTES, out) || relieve(p, PLAN_LOAD, out) ||

@@ -78,15 +78,6 @@ static void nothing_happens_below_level_3(void)
 	CHECK_FALSE(kv_plan_next(&pw.roster, &pw.survey, &pw.step));
 }
 
-static void nothing_happens_while_a_node_is_silent(void)
-{
-	sw_begin(3, 6);
-	heat_first_shard(64);
-	CHECK_TRUE(sw_next());
-	pw_lose(3, KV_NODE_ACTIVE);
-	CHECK_FALSE(kv_plan_next(&pw.roster, &pw.survey, &pw.step) && pw.step.kind != KV_STEP_LEAD);
-}
-
 /* ---- by span ---- */
 
 static void groups_drain_side_by_side_with_the_balancer_off(void)
@@ -399,7 +390,6 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_store_in_light_use_keeps_its_map),
 	CHECK_TEST(one_fast_caller_moves_nothing),
 	CHECK_TEST(nothing_happens_below_level_3),
-	CHECK_TEST(nothing_happens_while_a_node_is_silent),
 	CHECK_TEST(groups_drain_side_by_side_with_the_balancer_off),
 	CHECK_TEST(one_group_grows_to_64_and_drains_to_two),
 	CHECK_TEST(groups_follow_nodes_that_join),

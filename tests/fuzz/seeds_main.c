@@ -527,7 +527,7 @@ static void reshaped_rosters(void)
 	groups[3].first_epoch = 2;
 	kv_roster_encode(&item, &r);
 	add_item(&b, &item);
-	kv_papers_encode(&item, &(struct kv_papers){slice_str("b"), slice_str("r"), slice_str("p")});
+	kv_papers_encode(&item, &(struct kv_papers){slice_str("b"), slice_str("r")});
 	add_timed(&b, &item);
 	add_all_serving(&b, &r);
 	for (size_t i = 0; i < sizeof(requests) / sizeof(requests[0]); i++) {

@@ -205,17 +205,24 @@ static const char *drop_all(const struct kv_snaps *l)
 	return l->count ? "dropped ones stay in the catalog" : sim_snapshot_remains();
 }
 
-/* After the last revocation, the janitor cleans up and leaves. That changes the store. */
-static const char *judge_janitor(const struct kv_snaps *)
+static bool needs_janitor(const struct kv_access *a)
 {
-	const struct kv_access *a = &sim_roster()->access;
-
 	for (const struct kv_pass *p = a->passes; p < a->passes + a->pass_count; p++)
 		if (p->state != KV_PASS_REVOKED && (p->tenancy.writes || kv_pass_may_hold(p)))
-			return NULL;
-	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
-		if (sim_cluster.nodes[i].kv && sim_cluster.nodes[i].kv->sessions.janitor.running)
+			return true;
+	return false;
+}
+
+/* After the last revocation that its node knows of, the janitor cleans up and leaves. That changes
+ * the store. */
+static const char *judge_janitor(const struct kv_snaps *)
+{
+	for (uint32_t i = 1; i <= sim_cluster.machines; i++) {
+		const struct kv_node *n = sim_cluster.nodes[i].kv;
+
+		if (n && n->sessions.janitor.running && !needs_janitor(&n->roster.access))
 			return "the janitor does not leave";
+	}
 	return NULL;
 }
 

@@ -3,6 +3,7 @@
 #include "kv/node/membership/node_floor.h"
 
 #include "base/address_list.h"
+#include "base/check.h"
 #include "base/err.h"
 #include "base/list.h"
 #include "kv/ask.h"
@@ -154,7 +155,14 @@ int kv__floor_check(const char *path, struct msg *m)
 
 int kv__floor_mark(struct kv_node *n, struct msg *m)
 {
-	return n->has_layout && needs_mark(&n->dir) ? kv__roster_mark(n, KV_LEVEL_FLOOR, m) : 0;
+	int err;
+
+	if (!n->has_layout || !needs_mark(&n->dir))
+		return 0;
+	CHECK(n->group_count == 0); /* no replica has written anything of a higher level */
+	err = kv__roster_mark(n, KV_LEVEL_FLOOR, m);
+	CHECK(err || n->dir.level == KV_LEVEL_FLOOR);
+	return err;
 }
 
 /* ---- a join ---- */

@@ -256,7 +256,7 @@ static int take_freeing(struct summing *s, struct slice reply)
 	return err ? err : status;
 }
 
-/* After a change of members, a node answers any read with ERR_WRONG_SHARD once. */
+/* After a change of members, a node of 0.7.0 answers any read with ERR_WRONG_SHARD once. */
 static int add_group(void *ctx, uint32_t group)
 {
 	struct summing *s = ctx;

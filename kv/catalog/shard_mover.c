@@ -102,7 +102,7 @@ static int copy_page(struct run *r, struct tsm_page *page)
 			     buf_slice(&request), now_ns(r) + CALL_NS, &unknown, &reply, &body);
 	if (!err)
 		err = tsm_page_decode(body, page);
-	if (err == ERR_WRONG_SHARD) /* after a change of members, a node says so to any read once */
+	if (err == ERR_WRONG_SHARD) /* after a change of members, 0.7.0 says so to any read once */
 		err = ERR_BUSY;
 	if (!err && !page->empty)
 		err = tell(r, TSM_MOVE_IMPORT, page->bytes);

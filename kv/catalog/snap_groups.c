@@ -36,7 +36,7 @@ int kv__pin_call(struct kv_client *c, uint32_t group, struct tsm_pin_command com
 
 /* ---- the survey ---- */
 
-/* After a change of members, a node answers any read with ERR_WRONG_SHARD once. */
+/* After a change of members, a node of 0.7.0 answers any read with ERR_WRONG_SHARD once. */
 static int list_pins(void *ctx, uint32_t i)
 {
 	struct snap_survey *s = ctx;

@@ -86,7 +86,7 @@ static int read_claims(struct kv_client *c, uint32_t group, uint64_t session, ui
 	return err;
 }
 
-/* After a change of members, a node answers any read with ERR_WRONG_SHARD once. */
+/* After a change of members, a node of 0.7.0 answers any read with ERR_WRONG_SHARD once. */
 int kv_client_claims(struct kv_client *c, uint32_t group, kv_claim_fn *fn, void *ctx)
 {
 	uint64_t backoff = BACKOFF_NS_MIN, deadline = kv__deadline(c), digest = 0;

@@ -3,7 +3,7 @@
 #include "kv/client/client_internal.h"
 #include "txn/machine/tsm.h"
 
-/* After a change of members, a node answers any read with ERR_WRONG_SHARD once. */
+/* After a change of members, a node of 0.7.0 answers any read with ERR_WRONG_SHARD once. */
 int kv_client_holdings(struct kv_client *c, uint32_t group, struct tsm_holdings *out)
 {
 	uint64_t backoff = BACKOFF_NS_MIN, deadline = kv__deadline(c);

@@ -139,16 +139,21 @@ static const char *judge_catalog(const struct kv_snaps *l)
 
 /* ---- the live store ---- */
 
-static uint64_t live_state(void)
+uint64_t snaps__live_state(struct kv_client *kv)
 {
 	struct snaps_content c;
 	uint64_t state;
 
-	while (snaps__scan(auditor.kv, kv_client_executor(auditor.kv), &c) != 0)
+	while (snaps__scan(kv, kv_client_executor(kv), &c) != 0)
 		fiber_sleep(LOOK_NS);
 	state = c.state;
 	snaps__content_release(&c);
 	return state;
+}
+
+static uint64_t live_state(void)
+{
+	return snaps__live_state(auditor.kv);
 }
 
 /* After a rescue, this is the only judge of a new snapshot's moment. */

@@ -13,6 +13,7 @@ static void pager_draw(struct kv_pager *p, struct kv_client *kv)
 struct comparison {
 	const struct snaps_content *have, *want;
 	size_t had, wanted; /* items that are done */
+	struct msg wrong;   /* the first fault of the query */
 };
 
 /* The next key that differs, or NULL. */
@@ -34,18 +35,27 @@ static const struct snaps_item *next_difference(struct comparison *c, bool *exis
 	return c->had < c->have->count ? &c->have->items[c->had++] : NULL;
 }
 
-static void judge_change(struct comparison *c, const struct kv_page_item *got)
+static int judge_change(struct comparison *c, const struct kv_page_item *got)
 {
 	bool exists;
 	const struct snaps_item *due = next_difference(c, &exists);
 
 	if (!due || !slice_eq(due->key, got->key) || exists != got->exists)
-		sim_violation("changes: a key of kind %c is not the next one that differs",
-			      key_kind(got->key));
+		return msg_set(&c->wrong, ERR_BUSY,
+			       "a key of kind %c is not the next one that differs",
+			       key_kind(got->key));
 	if (exists && (got->size != due->size ||
 		       (got->size <= KV_CHANGE_VALUE_MAX &&
 			sim_record_hash(got->key, due->version, got->value) != due->hash)))
-		sim_violation("changes: a key of kind %c has another value", key_kind(got->key));
+		return msg_set(&c->wrong, ERR_BUSY, "a key of kind %c has another value",
+			       key_kind(got->key));
+	return 0;
+}
+
+/* The janitor may change the live store between its scan and a query. */
+static bool is_outdated(struct kv_client *kv, const struct snaps_known *k)
+{
+	return k->snap.id == KV_STATE_LIVE && snaps__live_state(kv) != k->content.state;
 }
 
 int snaps__compare(struct kv_client *kv, const struct snaps_known *have,
@@ -58,13 +68,15 @@ int snaps__compare(struct kv_client *kv, const struct snaps_known *have,
 
 	for (pager_draw(&p, kv); !err && !p.done;) {
 		err = kv_changes_next(&p, have->snap.id, want->snap.id);
-		for (uint32_t i = 0; i < p.count; i++)
-			judge_change(&c, &p.items[i]);
+		for (uint32_t i = 0; !err && i < p.count; i++)
+			err = judge_change(&c, &p.items[i]);
 	}
 	kv_pager_release(&p);
 	if (!err && next_difference(&c, &exists))
-		sim_violation("changes: keys are missing between '%s' and '%s'", have->snap.name,
-			      want->snap.name);
+		err = msg_set(&c.wrong, ERR_BUSY, "keys are missing between '%s' and '%s'",
+			      have->snap.name, want->snap.name);
+	if (c.wrong.text[0] && !is_outdated(kv, have))
+		sim_violation("changes: %s", c.wrong.text);
 	if (!err)
 		sim_fault_note(SIM_FAULT_SNAP_COMPARED);
 	return err;

@@ -70,4 +70,7 @@ int snaps__compare(struct kv_client *kv, const struct snaps_known *have,
 		   const struct snaps_known *want);
 int snaps__digest(struct kv_client *kv, struct snaps_known *k);
 
+/* ---- sim_snaps_audit.c ---- */
+uint64_t snaps__live_state(struct kv_client *kv); /* it waits until a scan works */
+
 #endif

@@ -95,6 +95,8 @@ int rocks__error(struct rocks *r, char *text, const char *doing, unsigned family
 	int err = r->is_copy ? rocks__disk_error_code(text) : rocks__error_code(text);
 	char where[2 * 64 + 1];
 
+	if (err == ERR_CORRUPT && strstr(text, ".sst"))
+		atomic_fetch_or(&r->purge.damaged, 1u << family);
 	hex(where, sizeof(where), key);
 	logger_write_limited(&limit, 5, LOG_ERROR_, /* RocksDB's text may quote keys, too */
 			     "engine %s: %s of %s, key " LOG_NAME ": " LOG_NAME " (%s)", r->dir, doing,

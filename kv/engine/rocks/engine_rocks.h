@@ -17,7 +17,7 @@
  *   engine_rocks_blobs.c    blob files that are partly dead
  *   engine_rocks_room.c     room for what was deleted
  *   engine_rocks_install.c  second states, and what crashes leave of them
- *   engine_rocks_purge.c    range deletes of older programs
+ *   engine_rocks_purge.c    range deletes of older programs; damaged tables
  *   engine_rocks_late.c     syncs late cells before tables
  *   engine_rocks_probe.c    a test of RocksDB's scans
  *   engine_rocks_manifest.c mends MANIFEST and CURRENT
@@ -138,6 +138,8 @@ struct rocks {
 	} room;
 	struct {
 		atomic_uint families;		  /* a bit for each unpurged one */
+		atomic_uint damaged;		  /* for each with a table that a read has failed on */
+		atomic_uint due;		  /* for each of those, after an installation */
 		uint64_t next_ns[ROCKS_FAMILIES]; /* the collector tries no earlier */
 	} purge;
 	struct {
@@ -398,6 +400,7 @@ int rocks__purge_load(struct rocks *r, bool is_new); /* after r->flushes, before
 void rocks__purge_save(struct rocks *r, rocksdb_writebatch_t *writes); /* with each flush */
 /* Range deletes may hide keys of living generations. Any thread. */
 bool rocks__is_unpurged(struct rocks *r, unsigned family);
+void rocks__purge_damage(struct rocks *r); /* after an installation */
 /* Purges one family, if the disk has space. The collector; otherwise as rocks__blobs_tend. */
 bool rocks__purge_tend(struct rocks *r, uint64_t usable);
 

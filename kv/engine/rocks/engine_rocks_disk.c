@@ -167,6 +167,7 @@ static void end_scan(struct disk_source *s)
 static void shut(struct disk_source *s)
 {
 	end_scan(s);
+	atomic_fetch_or(&s->rocks->purge.damaged, atomic_exchange(&s->copy.purge.damaged, 0));
 	if (!s->copy.db)
 		return;
 	close_copy(&s->copy);

@@ -1,4 +1,4 @@
-/* Range deletes of older programs (engine.md, "Range deletes").
+/* Compactions of whole families (engine.md, "Range deletes").
  *
  * Up to version 0.4.0, the engine reused the numbers of generations. So a living generation may
  * have keys that only a range delete hides. A family is *unpurged* from any write of such a program
@@ -69,16 +69,34 @@ static bool has_space(struct rocks *r, unsigned family, uint64_t usable)
 	       need <= u64_min(usable, rocks__free_bytes(r));
 }
 
-static bool purge(struct rocks *r, unsigned family)
+static void compact_family(struct rocks *r, unsigned family)
 {
-	uint64_t begin = mono_clock_ns(), end;
 	uint8_t last[ROCKS_PREFIX];
 
-	if (!may_have_range_deletes(r, family))
-		return true;
 	memset(last, 0xff, sizeof(last));
 	rocks__compact(r, family, slice_of(last, 0), slice_of(last, sizeof(last)));
 	rocks__room_changed(r);
+}
+
+/* A scan reads the first block behind its range, even if that holds only deleted keys of another
+ * group. So a repair is complete only when the damaged table is gone. */
+void rocks__purge_damage(struct rocks *r)
+{
+	unsigned damaged = atomic_exchange(&r->purge.damaged, 0) & ALL_TABLES;
+
+	if (!damaged || r->no_compaction)
+		return;
+	atomic_fetch_or(&r->purge.due, damaged);
+	rocks__worker_wake(&r->room.collector);
+}
+
+static bool purge(struct rocks *r, unsigned family)
+{
+	uint64_t begin = mono_clock_ns(), end;
+
+	if (!may_have_range_deletes(r, family))
+		return true;
+	compact_family(r, family);
 	end = mono_clock_ns();
 	r->purge.next_ns[family] = end + (end - begin) * RETRY_PAUSE;
 	return !may_have_range_deletes(r, family);
@@ -87,6 +105,10 @@ static bool purge(struct rocks *r, unsigned family)
 bool rocks__purge_tend(struct rocks *r, uint64_t usable)
 {
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
+		if (atomic_load(&r->purge.due) >> i & 1 && has_space(r, i, usable)) {
+			atomic_fetch_and(&r->purge.due, ~(1u << i));
+			compact_family(r, i);
+		}
 		if (!rocks__is_unpurged(r, i) || mono_clock_ns() < r->purge.next_ns[i] ||
 		    !has_space(r, i, usable) || !purge(r, i))
 			continue;

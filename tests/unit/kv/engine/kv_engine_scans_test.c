@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <rocksdb/c.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -203,6 +204,34 @@ static void a_compaction_drops_nothing(void)
 	CHECK_INT_EQ(ef_checksum(g), sound_crc);
 }
 
+/* Its only table has records of group 1 alone, and its block is in the cache. */
+static void a_repair_removes_the_table_that_a_neighbour_reads(void)
+{
+	struct engine_group *owner = g;
+	struct table_file f = {0};
+	const rocksdb_livefiles_t *tables;
+	uint32_t crc;
+
+	engine_begin(g);
+	engine_put(g, TABLE_BLOCK, slice_str("key"), slice_str("value"));
+	engine_commit(g, 1);
+	g = engine_group_open(fx.engine, 0);
+	engine_begin(g);
+	engine_commit(g, 1);
+	CHECK_OK(engine_flush(fx.engine));
+	tables = rocksdb_livefiles(rocks_of(fx.engine)->db);
+	for (int i = 0; i < rocksdb_livefiles_count(tables); i++)
+		if (strcmp(rocksdb_livefiles_column_family_name(tables, i), "block") == 0)
+			snprintf(f.name, sizeof(f.name), "%s", rocksdb_livefiles_name(tables, i));
+	rocksdb_livefiles_destroy(tables);
+	engine_iter_free(engine_iter_blocks(owner, NONE, NONE, ENGINE_ALL));
+	CHECK_TRUE(flip(&f, 5));
+	CHECK_ERR(scrub(&crc), ERR_CORRUPT);
+	CHECK_OK(engine_replace(owner, TABLE_DATA, slice_str("a"), slice_str("new")));
+	for (uint64_t end = mono_clock_ns() + 20 * NS_PER_S; scrub(&crc) != 0; rocks__pause())
+		CHECK_TRUE(mono_clock_ns() < end);
+}
+
 /* ---- range deletes ---- */
 
 static void abort_transfer(const char *key)
@@ -296,6 +325,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup_levels, teardown, each_block_of_an_older_engine),
 	CHECK_TEST_WITH(setup_levels, teardown, the_index_of_a_table),
 	CHECK_TEST_WITH(setup_levels, teardown, a_compaction_drops_nothing),
+	CHECK_TEST_WITH(setup, teardown, a_repair_removes_the_table_that_a_neighbour_reads),
 	CHECK_TEST_WITH(setup, teardown, an_aborted_transfer_keeps_its_number),
 	CHECK_TEST_WITH(setup, teardown, so_does_one_of_an_older_program),
 	CHECK_TEST_WITH(setup, teardown, reused_numbers_are_purged),

@@ -141,7 +141,10 @@ static struct slice keep(struct txn_result *res, struct slice s)
 
 static void fix(struct txn_result *res, struct slice *s)
 {
-	s->p = s->len ? res->bytes.data + (size_t)s->p : NULL;
+	size_t at;
+
+	memcpy(&at, &s->p, sizeof(at)); /* a cast crashes GCC 16.2 under UBSan */
+	s->p = s->len ? res->bytes.data + at : NULL;
 }
 
 static void fix_all(struct txn_result *res)

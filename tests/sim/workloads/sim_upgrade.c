@@ -14,17 +14,29 @@
 
 static struct sim_proc *upgrader;
 
+static void await_room(void)
+{
+	while (!sim_nemesis_has_room())
+		fiber_sleep(LOOK_NS);
+}
+
 /* All nodes at once, or only one: the greetings of that one must then mark the others. */
 static void restart(void)
 {
 	uint32_t only = sim_chance(500000) ? sim_node_any()->id : 0;
 
-	while (!sim_nemesis_has_room())
-		fiber_sleep(LOOK_NS);
+	await_room();
 	sim_trace("the upgrade begins at level %u", sim_level_in_force());
 	for (uint32_t i = 1; i <= sim_cluster.machines; i++)
 		if (!only || i == only)
 			sim_attack_kill(i, sim_below(NS_PER_S));
+}
+
+/* A start marks no directory of an unfinished store, so a node can come back unmarked. */
+static void miss_the_upgrade(void)
+{
+	await_room();
+	sim_attack_kill(sim_node_any()->id, sim_below(PAUSE_MAX_NS));
 }
 
 static void finish(struct sim_client_env *e, bool is_hasty)
@@ -49,6 +61,8 @@ static void upgrade(struct sim_client_env *e)
 	fiber_sleep(sim_below(PAUSE_MAX_NS));
 	restart();
 	fiber_sleep(sim_below(PAUSE_MAX_NS));
+	if (sim_cluster.cfg.is_unfinished)
+		miss_the_upgrade();
 	while (sim_level_in_force() < KV_LEVEL) {
 		finish(e, sim_chance(hasty_ppm));
 		fiber_sleep(sim_below(4 * LOOK_NS));

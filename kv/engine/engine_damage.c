@@ -159,6 +159,12 @@ void engine_damage_clear(struct engine_group *g)
 		forget(g, true);
 }
 
+void engine_purge_damage(struct engine *e)
+{
+	if (e->ops->purge_damage)
+		e->ops->purge_damage(e);
+}
+
 /* ---- on disk: unnamed | count | {table | key}* ---- */
 
 void engine_damage_encode(struct engine_group *g, struct buf *out)

@@ -173,6 +173,7 @@ struct engine_ops {
 	void (*stats)(struct engine *e, struct engine_stats *out);
 	void (*space)(struct engine *e, struct engine_space *out); /* NULL: there is no disk */
 	bool (*lend)(struct engine *e, uint64_t bytes);		   /* NULL: there is no reserve */
+	void (*purge_damage)(struct engine *e);			   /* NULL: there are no tables */
 };
 
 void engine__init(struct engine *e, const struct engine_ops *ops);

@@ -24,6 +24,10 @@ bool engine_tally_refuted(struct engine_group *g);
 void engine_damage_settle(struct engine_group *g);
 /* The whole state was replaced, or read without an error. */
 void engine_damage_clear(struct engine_group *g);
+/* Compacts, in the background, the tables in which reads have met damage. A scan reads the first
+ * block behind its range, so such a table can harm a sound group after its own is repaired. If the
+ * damaged block is not in the cache, the engine breaks. */
+void engine_purge_damage(struct engine *e);
 /* Decoding opens each note again. */
 void engine_damage_encode(struct engine_group *g, struct buf *out);
 void engine_damage_decode(struct engine_group *g, struct dec *d);

@@ -138,8 +138,8 @@ struct rocks {
 	} room;
 	struct {
 		atomic_uint families;		  /* a bit for each unpurged one */
-		atomic_uint damaged;		  /* for each with a table that a read has failed on */
-		atomic_uint due;		  /* for each of those, after an installation */
+		atomic_uint damaged;		  /* for each in which the read of a table has failed */
+		atomic_uint due;		  /* for each that engine_purge_damage() has asked for */
 		uint64_t next_ns[ROCKS_FAMILIES]; /* the collector tries no earlier */
 	} purge;
 	struct {
@@ -400,7 +400,7 @@ int rocks__purge_load(struct rocks *r, bool is_new); /* after r->flushes, before
 void rocks__purge_save(struct rocks *r, rocksdb_writebatch_t *writes); /* with each flush */
 /* Range deletes may hide keys of living generations. Any thread. */
 bool rocks__is_unpurged(struct rocks *r, unsigned family);
-void rocks__purge_damage(struct rocks *r); /* after an installation */
+void rocks__purge_damage(struct engine *e);
 /* Purges one family, if the disk has space. The collector; otherwise as rocks__blobs_tend. */
 bool rocks__purge_tend(struct rocks *r, uint64_t usable);
 

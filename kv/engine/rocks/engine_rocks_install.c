@@ -278,7 +278,6 @@ int rocks__install_finish(struct engine_group *base, uint64_t applied)
 	reclaim(r, base->id, old);
 	if (torn)
 		reclaim(r, base->id, torn);
-	rocks__purge_damage(r);
 	return 0;
 }
 

@@ -252,6 +252,7 @@ static const struct engine_ops rocks_ops = {
 	.stats = rocks__stats,
 	.space = rocks__space,
 	.lend = rocks__lend,
+	.purge_damage = rocks__purge_damage,
 };
 
 /* Writes come all the time; a flush that begins must come through. */

@@ -78,10 +78,9 @@ static void compact_family(struct rocks *r, unsigned family)
 	rocks__room_changed(r);
 }
 
-/* A scan reads the first block behind its range, even if that holds only deleted keys of another
- * group. So a repair is complete only when the damaged table is gone. */
-void rocks__purge_damage(struct rocks *r)
+void rocks__purge_damage(struct engine *e)
 {
+	struct rocks *r = rocks_of(e);
 	unsigned damaged = atomic_exchange(&r->purge.damaged, 0) & ALL_TABLES;
 
 	if (!damaged || r->no_compaction)

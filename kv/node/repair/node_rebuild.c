@@ -14,6 +14,7 @@
 #include "base/logger.h"
 #include "base/mem.h"
 #include "base/u64.h"
+#include "kv/engine/engine_mend.h"
 #include "kv/node/node_internal.h"
 
 /* DATADIR_ENGINE_ASIDE has old engines, until all groups are repaired. They may refer to the block
@@ -125,6 +126,18 @@ static void on_broken(void *ctx, const char *why)
 	pthread_mutex_lock(&first); /* for good: this process ends */
 	log_error("the engine has stopped, and needs a rebuild: " LOG_NAME, why);
 	restart(ctx, false);
+}
+
+/* The purge may break the engine. So it needs a node that can restart, and whose rebuild would wait
+ * for no group. */
+void kv__rebuild_purge(struct kv_node *n)
+{
+	bool may_break = n->cfg.restart && kv__repair_count(n) == 0 && !kv__copies_may_be_kept(n);
+
+	for (uint32_t i = 0; i < n->roster.group_count; i++)
+		may_break &= !kv__is_only_copy(n, i);
+	if (may_break)
+		engine_purge_damage(n->engine);
 }
 
 static void on_reopen(void *ctx)

@@ -209,6 +209,7 @@ void kv__repair_fetched(struct node_group *g, uint64_t slot, int err)
 	g->repair.turn = 0;
 	n->repair.repairs++;
 	log_info("group=%u: this replica is repaired", g->id);
+	kv__rebuild_purge(n);
 }
 
 /* ---- the timer ---- */

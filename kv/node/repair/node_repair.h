@@ -95,6 +95,7 @@ void kv__bad_keys_load(struct kv_node *n);
 /* ---- node_rebuild.c ---- */
 int kv__engine_open(struct kv_node *n, struct msg *m);
 void kv__rebuild_tend(struct kv_node *n); /* a repair has begun or ended, or a rebuild is due */
+void kv__rebuild_purge(struct kv_node *n); /* a whole copy has repaired a replica */
 void kv__rebuild_hear(struct node_peer *p, const struct kv_report *r);
 
 /* ---- node_spill.c ---- */

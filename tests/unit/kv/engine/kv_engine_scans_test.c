@@ -9,6 +9,7 @@
 
 #include "base/env.h"
 #include "base/err.h"
+#include "kv/engine/engine_mend.h"
 #include "kv/engine/rocks/engine_rocks.h"
 #include "tests/lib/check.h"
 #include "tests/lib/kv_engine_fixture.h"
@@ -205,7 +206,7 @@ static void a_compaction_drops_nothing(void)
 }
 
 /* Its only table has records of group 1 alone, and its block is in the cache. */
-static void a_repair_removes_the_table_that_a_neighbour_reads(void)
+static void a_purge_removes_the_table_that_a_neighbour_reads(void)
 {
 	struct engine_group *owner = g;
 	struct table_file f = {0};
@@ -228,6 +229,8 @@ static void a_repair_removes_the_table_that_a_neighbour_reads(void)
 	CHECK_TRUE(flip(&f, 5));
 	CHECK_ERR(scrub(&crc), ERR_CORRUPT);
 	CHECK_OK(engine_replace(owner, TABLE_DATA, slice_str("a"), slice_str("new")));
+	CHECK_ERR(scrub(&crc), ERR_CORRUPT);
+	engine_purge_damage(fx.engine);
 	for (uint64_t end = mono_clock_ns() + 20 * NS_PER_S; scrub(&crc) != 0; rocks__pause())
 		CHECK_TRUE(mono_clock_ns() < end);
 }
@@ -325,7 +328,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup_levels, teardown, each_block_of_an_older_engine),
 	CHECK_TEST_WITH(setup_levels, teardown, the_index_of_a_table),
 	CHECK_TEST_WITH(setup_levels, teardown, a_compaction_drops_nothing),
-	CHECK_TEST_WITH(setup, teardown, a_repair_removes_the_table_that_a_neighbour_reads),
+	CHECK_TEST_WITH(setup, teardown, a_purge_removes_the_table_that_a_neighbour_reads),
 	CHECK_TEST_WITH(setup, teardown, an_aborted_transfer_keeps_its_number),
 	CHECK_TEST_WITH(setup, teardown, so_does_one_of_an_older_program),
 	CHECK_TEST_WITH(setup, teardown, reused_numbers_are_purged),

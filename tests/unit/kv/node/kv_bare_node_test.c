@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "base/logger.h"
+#include "kv/engine/engine_mend.h"
 #include "kv/engine/engine_tally.h"
 #include "kv/node/node_internal.h"
 #include "kv/node/transfer/transfer_internal.h"
@@ -224,6 +225,76 @@ static void a_closed_node_answers_only_an_outdated_introduction(void)
 	CHECK_U64_EQ(frames_sent, 1);
 }
 
+/* ---- damaged tables ---- */
+
+static unsigned purges;
+static bool may_be_kept;
+
+WRAP(void, engine_purge_damage, UNUSED struct engine *e)
+{
+	purges++;
+}
+
+WRAP(bool, kv__copies_may_be_kept, UNUSED const struct kv_node *n)
+{
+	return may_be_kept;
+}
+
+static void restart_nothing(UNUSED void *ctx)
+{
+}
+
+static bool asks_for_purge(void)
+{
+	purges = 0;
+	kv__rebuild_purge(&node);
+	return purges > 0;
+}
+
+static void only_a_node_that_can_rebuild_purges_damage(void)
+{
+	CHECK_TRUE(!asks_for_purge());
+	node.cfg.restart = restart_nothing;
+	CHECK_TRUE(asks_for_purge());
+	may_be_kept = true;
+	CHECK_TRUE(!asks_for_purge());
+	may_be_kept = false;
+	node.roster.groups[2].members.count = 1;
+	CHECK_TRUE(!asks_for_purge());
+	node.roster.groups[2].members.count = 3;
+	kv_replica_damaged(replica, "test", &(struct kv_time){.mono_ns = f.now_ns});
+	CHECK_TRUE(!asks_for_purge());
+}
+
+/* ---- moves of shards ---- */
+
+static bool unconfirmed;
+
+WRAP(bool, kv__copy_is_unconfirmed, UNUSED const struct node_group *g)
+{
+	return unconfirmed;
+}
+
+WRAP(void, kv__chore_start, UNUSED struct kv_node *n, UNUSED struct node_chore *k,
+     UNUSED void (*fn)(struct kv_node *n, struct kv_client *c))
+{
+}
+
+static void an_unconfirmed_leader_undoes_its_move(void)
+{
+	static struct kv_shard_move move = {.id = 5, .to = 16, .source = 1, .target = 2};
+	struct kv_mover *m = &groups[1].mover.run;
+
+	node.roster.moves = &move;
+	node.roster.move_count = 1;
+	kv__movers_tend(&node);
+	CHECK_INT_EQ(m->wish(m), KV_MOVER_GO_ON);
+	unconfirmed = true;
+	CHECK_INT_EQ(m->wish(m), KV_MOVER_UNDO);
+	node.roster.groups[1].members.count = 1; /* it has nobody to compare with */
+	CHECK_INT_EQ(m->wish(m), KV_MOVER_GO_ON);
+}
+
 #define T(name) CHECK_TEST_WITH(setup, teardown, name)
 
 static const struct check_test tests[] = {
@@ -234,6 +305,8 @@ static const struct check_test tests[] = {
 	T(a_silent_node_is_not_asked_for_a_patch_again),
 	T(a_refusal_as_a_former_member_exhausts_nobody),
 	T(a_closed_node_answers_only_an_outdated_introduction),
+	T(only_a_node_that_can_rebuild_purges_damage),
+	T(an_unconfirmed_leader_undoes_its_move),
 };
 
 CHECK_MAIN(tests)

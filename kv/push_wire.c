@@ -99,7 +99,7 @@ bool kv_piece_next(struct slice *rest, struct kv_piece *out)
 	if (rest->len < PIECE_FIXED || be32_get(rest->p) > rest->len - PIECE_FIXED)
 		return false;
 	bytes = slice_of(rest->p + sizeof(uint32_t), be32_get(rest->p));
-	*out = (struct kv_piece){bytes, be64_get(bytes.p + bytes.len)};
+	*out = (struct kv_piece){bytes, be64_get(rest->p + sizeof(uint32_t) + bytes.len)};
 	*rest = slice_of(rest->p + PIECE_FIXED + bytes.len, rest->len - PIECE_FIXED - bytes.len);
 	return true;
 }

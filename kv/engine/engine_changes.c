@@ -350,7 +350,8 @@ static void pack_sorted(struct dated_change *all, size_t count, struct buf *keys
 		if (i > 0 && engine_pos_cmp(key_at(all[i - 1].change), pos) == 0)
 			continue;
 		engine__key_pack(keys, pos);
-		*bytes += CHUNK_RECORD_HEADER + pos.key.len + le32_get(pos.key.p + pos.key.len);
+		*bytes += CHUNK_RECORD_HEADER + pos.key.len +
+			  le32_get(all[i].change + KEY_HEADER + pos.key.len);
 	}
 }
 

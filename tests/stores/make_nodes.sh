@@ -24,10 +24,7 @@ serve() { # serve NODE [OPTION...]
 	: >ready
 	"$paxfs" node --data "data/n$1" --listen "$(at "$1")" --ready-fd 9 "${@:2}" 9>ready 2>>"n$1.log" &
 	pids[$1]=$!
-	until [ -s ready ]; do
-		kill -0 $!
-		sleep 0.1
-	done
+	await test -s ready
 }
 stop() { # stop SIGNAL NODE...: the mount is node 0
 	local n chosen=()

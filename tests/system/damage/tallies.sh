@@ -183,7 +183,7 @@ test_a_new_scrub_does_not_hide_the_damage() {
 	for n in 1 2 3; do serve $n --scrub-rate 64K; done
 	soon all_serving
 	px scrub
-	exits 1 'node 3 differs.*NOT repaired .last scrub.*still +run; +1 +copy +is +still +damaged' px scrub --status
+	exits 1 'node 3 differs.*NOT repaired .last scrub.*still +runs?; +1 +copy +is +still +damaged' px scrub --status
 }
 test_a_kept_short_copy_stays_after_its_count() {
 	old_store_loses stopped-0.4.0 2

@@ -36,6 +36,8 @@ stop_at() { # stop_at STEP NODE: starts the node, which may never become ready
 	remember "n$2" $!
 }
 power_cut() { # a file system that is shut down writes neither its cache nor its journal
+	for n in 1 2 3; do kill -STOP "$(pid_of "n$n")"; done # or they would log the errors of that disk
+	for n in 1 2 3; do until_true 60 is_frozen "$(pid_of "n$n")"; done
 	xfs_io -x -c shutdown "$T/disk"
 	for n in 1 2 3; do node_kill "$n"; done
 	umount "$T/disk"

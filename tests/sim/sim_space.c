@@ -26,7 +26,7 @@
 #define AIDED_LUCK     3u  /* and so many more */
 
 static uint64_t added; /* to each small disk, also to later ones */
-static bool may_aid, pinned;
+static bool may_aid, has_aided, pinned;
 static uint64_t healed_ns;
 
 /* The slot that a group had reached when a machine's disk reached its previous goal. */
@@ -195,6 +195,7 @@ static void aid(void *ctx)
 			sim_trace("machine %u lacks the space for %s of group %u", i, why, group);
 			sim_fault_note(SIM_FAULT_DISKS_ENLARGED);
 			enlarge(DATA_MAX + PINNED_BYTES);
+			has_aided = true;
 			return;
 		}
 	}
@@ -224,6 +225,13 @@ void sim_space_heal(bool has_snapshots)
 	if (pinned)
 		enlarge(PINNED_BYTES);
 	sim_at(sim_now() + STUCK_NS, aid, NULL);
+}
+
+void sim_space_renew_aid(void)
+{
+	if (has_aided)
+		sim_at(sim_now() + STUCK_NS, aid, NULL);
+	has_aided = false;
 }
 
 void sim_space_end_aid(void)

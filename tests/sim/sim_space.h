@@ -13,7 +13,8 @@ void sim_space_fill(const struct sim_node *n, uint64_t room, uint64_t ns);
 /* The faults are over. Operators enlarge small disks that snapshots may have filled, or that keep a
  * member from catching up, or a shard from moving, for good. */
 void sim_space_heal(bool has_snapshots);
-void sim_space_end_aid(void); /* from now on the sizes stay */
+void sim_space_renew_aid(void); /* after a second disaster, operators may enlarge them again */
+void sim_space_end_aid(void);	/* from now on the sizes stay */
 /* Returns 1, and says so, if too many seeds of a batch needed larger disks. */
 unsigned sim_space_complain(const uint64_t faults[SIM_FAULT_COUNT]);
 

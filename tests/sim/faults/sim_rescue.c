@@ -8,6 +8,7 @@
 #include "tests/sim/faults/sim_rot.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_places.h"
+#include "tests/sim/sim_space.h"
 #include "tests/sim/sim_swarm.h"
 #include "tests/sim/workloads/sim_door.h"
 #include "tests/sim/workloads/sim_shards.h"
@@ -322,6 +323,7 @@ void sim_rescue_run(void)
 		return;
 	start_operator(sim_rescue_inspect);
 	await(has_ended, "fsck does not end after the rescue");
+	sim_space_renew_aid();
 	await(has_regrown, "the groups do not get their copies back");
 	sim_rot_mix();
 	await(sim_rot_is_over, "a value is not mended after the rescue");

@@ -78,6 +78,9 @@
  */
 #define SUBDIR_XATTR "system.paxfs.subdir"
 
+/* The root has this unlisted, empty attribute if the mount's key is confined, and may write. */
+#define CONFINED_XATTR "system.paxfs.confined"
+
 /* Each file has this unlisted attribute: the cluster's id in hexadecimal, a space, and a TREE_
  * word. Reading it needs neither a permission nor the store. Mounts of 0.7.0 answer EOPNOTSUPP. */
 #define TREE_XATTR "system.paxfs.tree"

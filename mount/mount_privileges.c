@@ -6,6 +6,11 @@
 #include "mount/mount_row.h"
 #include "mount/views/mount_views.h"
 
+bool mount__is_confined_writer(const struct mount *mt)
+{
+	return mt->cfg->options->volume.root && !mt->cfg->options->observer;
+}
+
 /* A tenant may be building a root file system, so its own mount is nosuid and nodev instead. One
  * that 0.7.0 has made lacks those flags. */
 void mount__privileges_start(struct mount *mt)
@@ -14,7 +19,7 @@ void mount__privileges_start(struct mount *mt)
 	unsigned long needed = (o->suid ? 0ul : ST_NOSUID) | (o->dev ? 0ul : ST_NODEV);
 	bool found = false, has_flags = true;
 
-	if (!o->volume.root || o->observer)
+	if (!mount__is_confined_writer(mt))
 		return;
 	for (struct mount_scan s = {0}; mount_scan_next(&s);) {
 		if (s.row.device != mt->device)

@@ -1,10 +1,11 @@
 /* Hides set-id bits, capabilities and devices in volumes that have had a confined writer
- * (fs/rights/README.md, "Privileges"). All but the first function run in an operation. */
+ * (fs/rights/README.md, "Privileges"). All but the first two functions run in an operation. */
 #ifndef PAXFS_MOUNT_MOUNT_PRIVILEGES_H
 #define PAXFS_MOUNT_MOUNT_PRIVILEGES_H
 
 #include "mount/mount_internal.h"
 
+bool mount__is_confined_writer(const struct mount *mt);
 void mount__privileges_start(struct mount *mt); /* once the kernel has the mount */
 
 /* Does the kernel's picture of @a depend on its volume? Then the kernel must not keep it. */

@@ -132,6 +132,9 @@ void mount__getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t si
 	} else if (is_root && strcmp(name, CONTROL_XATTR) == 0) {
 		err = buf_set(&value, slice_str(mount_of(req)->views->name));
 		reply_xattr(req, mount__view() ? ERR_NO_DATA : err, &value, size);
+	} else if (is_root && strcmp(name, CONFINED_XATTR) == 0) {
+		reply_xattr(req, mount__is_confined_writer(mount_of(req)) ? 0 : ERR_NO_DATA, &value,
+			    size);
 	} else if (strcmp(name, SUBDIR_XATTR) == 0) {
 		reply_xattr(req, mount__root_path(mount_of(req), &value), &value, size);
 	} else if (is_capability(name) && (mount__view_hides_privileges(mount__view()) ||

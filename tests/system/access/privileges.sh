@@ -103,6 +103,14 @@ test_confined_mounts() {
 	mount_at "$OTHER" "keyfile=$T/tools.key"
 	privileged "$OTHER"
 }
+# mount(8) turns `-o remount,suid,dev` into these options.
+test_a_remount_of_another_subdirectory_lifts_nosuid() {
+	mount_at "$OTHER" subdir=/plain,nosuid,nodev
+	is gains "$OTHER" ''
+	ln -sf "$PAXFS" "$T/mount.paxfs"
+	"$T/mount.paxfs" "$(endpoints_of a)" "$OTHER" -o rw,relatime,remount
+	privileged "$OTHER"
+}
 test_a_change_of_owner_removes_hidden_bits() {
 	mkdir -m 2775 "$OWN/given"
 	install -m 6755 -o 7 /dev/null "$OWN/given/owner"

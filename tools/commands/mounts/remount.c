@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "mount/control_protocol.h"
 #include "mount/mount_remount.h"
 #include "mount/mount_row.h"
 #include "mount/mount_type.h"
@@ -65,11 +66,21 @@ static unsigned long flags_of(const struct mount_options *o)
 	return f;
 }
 
+/* Mounts of 0.7.0 answer EOPNOTSUPP. */
+static bool may_be_confined(const char *path)
+{
+	return lgetxattr(path, CONFINED_XATTR, NULL, 0) >= 0 ||
+	       (errno != ENODATA && errno != EOPNOTSUPP);
+}
+
 /* The mount of a confined writer has nosuid and nodev without those options. Only the opposite ones
- * lift them. */
+ * lift them, and mount(8) never passes those on. */
 static unsigned long implied_flags(const struct mount_row *row, const struct mount_options *o)
 {
-	return row->flags & ((o->has_suid ? 0ul : MS_NOSUID) | (o->has_dev ? 0ul : MS_NODEV));
+	unsigned long flags =
+		row->flags & ((o->has_suid ? 0ul : MS_NOSUID) | (o->has_dev ? 0ul : MS_NODEV));
+
+	return flags && may_be_confined(row->place) ? flags : 0;
 }
 
 static int change(const char *path, unsigned long flags, struct msg *m)

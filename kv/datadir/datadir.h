@@ -47,6 +47,7 @@ int datadir_open(const char *path, uint32_t node, uint64_t birth, uint64_t wall_
 		 struct datadir *out, struct msg *m);
 /* Opens one for reading, without the lock. Close @out after errors, too. */
 int datadir_inspect(const char *path, struct datadir *out, struct msg *m);
+int datadir_inspect_copy(struct datadir *d); /* after that has failed: reads the identity's copy */
 int datadir_lock(struct datadir *d, struct msg *m); /* an inspected one; ERR_LOCKED */
 void datadir_close(struct datadir *d); /* unlocks; takes one that was never opened if zeroed */
 

@@ -3,6 +3,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -172,6 +173,26 @@ static void older_story(struct kvf *k)
 	CHECK_U64_EQ(stored_mark(1), KV_LEVEL_FLOOR);
 }
 
+static void damaged_story(struct kvf *k)
+{
+	static const char *const names[] = {DATADIR_CLUSTER, DATADIR_NODE};
+	char path[sizeof(k->nodes[1].dir) + 16];
+	struct stat st;
+
+	make_store(true);
+	start_other_release(KV_LEVEL_FLOOR - 2, k->layout.cluster);
+	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+		snprintf(path, sizeof(path), "%s/%s", k->nodes[1].dir, names[i]);
+		CHECK_OK(truncate(path, 0));
+		CHECK_ERR(kvf_start(k, 1), ERR_CONDITION);
+		CHECK_OK(stat(path, &st));
+		CHECK_INT_EQ(st.st_size, 0); /* an opening would restore it */
+	}
+	kvf_kill(k, 2);
+	CHECK_OK(kvf_start(k, 1));
+	CHECK_U64_EQ(stored_mark(1), KV_LEVEL_FLOOR);
+}
+
 static void stranger_story(struct kvf *k)
 {
 	static const uint8_t other_cluster[KV_CLUSTER_ID_SIZE] = {7};
@@ -216,6 +237,11 @@ static void an_older_node_stops_the_start(void)
 	tell(older_story);
 }
 
+static void an_older_node_stops_a_start_with_damaged_files(void)
+{
+	tell(damaged_story);
+}
+
 static void an_older_node_of_another_store_does_not(void)
 {
 	tell(stranger_story);
@@ -230,6 +256,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(a_majority_raises_an_old_store),
 	CHECK_TEST(a_store_that_is_being_created_stays),
 	CHECK_TEST(an_older_node_stops_the_start),
+	CHECK_TEST(an_older_node_stops_a_start_with_damaged_files),
 	CHECK_TEST(an_older_node_of_another_store_does_not),
 	CHECK_TEST(an_older_node_stops_a_join),
 };

@@ -94,15 +94,21 @@ struct check {
 	int err;
 };
 
+/* The opening restores a damaged file from its copy. */
+static bool read_either(const struct datadir *d, const char *name, const char *copy, struct buf *b)
+{
+	return datadir_read(d, name, b, NULL) == 0 || datadir_read(d, copy, b, NULL) == 0;
+}
+
 /* False: the directory belongs to no store, or its opening will report damage. */
 static bool read_nodes(const struct datadir *d, struct check *c)
 {
 	struct kv_roster roster = {};
 	struct buf b = BUF_INIT;
-	bool found = datadir_read(d, DATADIR_CLUSTER, &b, NULL) == 0 &&
+	bool found = read_either(d, DATADIR_CLUSTER, DATADIR_CLUSTER_COPY, &b) &&
 		     kv_layout_decode(buf_slice(&b), &c->layout) == 0;
 
-	if (found && datadir_read(d, DATADIR_ROSTER, &b, NULL) == 0 &&
+	if (found && read_either(d, DATADIR_ROSTER, DATADIR_ROSTER_COPY, &b) &&
 	    kv_roster_decode(buf_slice(&b), &roster) == 0)
 		kv_roster_update_layout(&roster, &c->layout);
 	c->is_closed = d->closed || roster.access.door == KV_DOOR_CLOSED;
@@ -139,9 +145,10 @@ int kv__floor_check(const char *path, struct msg *m)
 {
 	struct check c = {.asker = {.transport.call = call, .guard = &c.guard}, .m = m};
 	struct datadir d;
+	bool is_known = datadir_inspect(path, &d, NULL) == 0 || datadir_inspect_copy(&d) == 0;
 	int err = 0;
 
-	if (datadir_inspect(path, &d, NULL) == 0 && needs_mark(&d) && read_nodes(&d, &c)) {
+	if (is_known && needs_mark(&d) && read_nodes(&d, &c)) {
 		struct net_badge *badge = c.is_closed ? kv__keys_stored_badge(&d) : NULL;
 
 		c.guard.badge = badge;

@@ -205,7 +205,7 @@ bool node_successor_follows(struct kv_node_config *cfg, int start_err, struct no
 
 	if (start_err == ERR_CORRUPT || start_err == ERR_AMNESIA)
 		follows = access(order, F_OK) == 0 && prepare(cfg, true, out) == CLI_OK;
-	else if (start_err != ERR_LOCKED && unlink(order) == 0)
+	else if (start_err != ERR_LOCKED && start_err != ERR_CONDITION && unlink(order) == 0)
 		log_warn("removed %s: this start has found no damage that needs a new node", order);
 	mem_free(order);
 	return follows;

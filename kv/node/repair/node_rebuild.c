@@ -128,14 +128,36 @@ static void on_broken(void *ctx, const char *why)
 	restart(ctx, false);
 }
 
-/* The purge may break the engine. So it needs a node that can restart, and whose rebuild would wait
- * for no group. */
+/* In a group of two, that is the other member. */
+static bool others_are_enough(const struct kv_members *m, uint32_t others)
+{
+	return 2 * others > m->count || others + 1 == m->count;
+}
+
+static bool others_are_up(struct kv_node *n, const struct kv_members *m)
+{
+	uint32_t up = 0;
+
+	for (uint32_t i = 0; i < m->count; i++) {
+		const struct node_peer *p = kv__peer(n, m->ids[i]);
+
+		up += p && p->up;
+	}
+	return up > 0 && others_are_enough(m, up);
+}
+
+/* The purge may break the engine. So it needs a node that can restart now, and whose rebuild would
+ * wait for no group. */
 void kv__rebuild_purge(struct kv_node *n)
 {
-	bool may_break = n->cfg.restart && kv__repair_count(n) == 0 && !kv__copies_may_be_kept(n);
+	bool may_break = n->cfg.restart && !n->fenced && !kv__is_halted(n) &&
+			 kv__repair_count(n) == 0 && !kv__copies_may_be_kept(n);
 
-	for (uint32_t i = 0; i < n->roster.group_count; i++)
-		may_break &= !kv__is_only_copy(n, i);
+	for (uint32_t i = 0; i < n->roster.group_count; i++) {
+		const struct kv_members *m = &n->roster.groups[i].members;
+
+		may_break &= !kv_members_have(m, n->cfg.id) || others_are_up(n, m);
+	}
 	if (may_break)
 		engine_purge_damage(n->engine);
 }
@@ -366,8 +388,7 @@ static bool can_be_spared(struct kv_node *n)
 		const struct kv_members *m = &n->roster.groups[i].members;
 		uint32_t others = count_stand_ins(n, i, STAND_IN_DAMAGED);
 
-		spared &= !kv_members_have(m, n->cfg.id) || 2 * others > m->count ||
-			  others + 1 == m->count;
+		spared &= !kv_members_have(m, n->cfg.id) || others_are_enough(m, others);
 	}
 	return spared;
 }

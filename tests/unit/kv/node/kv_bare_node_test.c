@@ -262,6 +262,13 @@ static void only_a_node_that_can_rebuild_purges_damage(void)
 	node.roster.groups[2].members.count = 1;
 	CHECK_TRUE(!asks_for_purge());
 	node.roster.groups[2].members.count = 3;
+	frozen.up = false;
+	CHECK_TRUE(!asks_for_purge());
+	frozen.up = true;
+	node.fenced = true;
+	CHECK_TRUE(!asks_for_purge());
+	node.fenced = false;
+	CHECK_TRUE(asks_for_purge());
 	kv_replica_damaged(replica, "test", &(struct kv_time){.mono_ns = f.now_ns});
 	CHECK_TRUE(!asks_for_purge());
 }

@@ -18,8 +18,8 @@ static const char help[] =
 	"go back to the last release. Only admins see the mounts.\n\n"
 	"--finish also gives the file system version 3, which makes writes to new large\n"
 	"files faster. If it is interrupted, run it again.\n\n"
-	"If the store was made by 0.4.0 or older, check your data when the new nodes\n"
-	"first start: see docs/reference/release-notes.md#check-your-data.\n\n";
+	"If the nodes run 0.4.0 or older, begin to check your data before you stop\n"
+	"them: see docs/reference/release-notes.md#check-your-data.\n\n";
 
 struct file_system {
 	uint32_t version; /* 0: unknown, as on a standby */

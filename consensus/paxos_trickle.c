@@ -18,7 +18,6 @@ void paxos__await_candidate(struct paxos *p, paxos_ballot b)
 	paxos__retry_election(p, 2 * p->cfg.timing.suspect_max);
 }
 
-/* Older replicas take the message for an ordinary PREVOTE. */
 static void ask_for_time(struct paxos *p, uint64_t until_ns)
 {
 	CHECK(p->ballot == p->promised);

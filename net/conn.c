@@ -153,8 +153,7 @@ static void handle_frame(struct net_conn *c, const struct net_frame *f)
 {
 	struct conn_owner *o = c->owner;
 
-	/* An older program answers a one-way frame that it does not know, and may then hang up. */
-	c->had_frame |= !(f->flags & NET_FLAG_REPLY) || f->id != 0;
+	c->had_frame = true;
 	if (o->frame && o->frame(o, f))
 		return;
 	c->handler.on_frame(c->handler.ctx, c, f);

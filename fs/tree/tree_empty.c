@@ -53,7 +53,7 @@ static void delete_entry(void *arg)
 	(void)tree__fail(&e->crew, err == ERR_NOT_FOUND ? 0 : err, "");
 }
 
-/* A mount that knows no volumes may have moved @d out of the tree, or another volume into it. */
+/* Mounts of 0.3.0 may have moved @d out of the tree, or another volume into it. */
 static int enter(struct emptying *e, const struct fs_dirent *d)
 {
 	fs_ino dir = d->ino;

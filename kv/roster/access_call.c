@@ -155,7 +155,6 @@ int kv_claim_check_call(const struct kv_steer_route *route, const struct net_sec
 	if (err == ERR_ACCESS && (err = find_token(&later, token, m)) == 0) {
 		later = postponed(route, begin_ns);
 		err = kv_steer_send(&later, f, &answer, m);
-		err = err == ERR_ACCESS ? 0 : err;
 	}
 	buf_release(&request);
 	buf_release(&answer);

@@ -52,8 +52,8 @@ int kv_access_call(const struct kv_steer_route *route, const struct kv_access_re
 int kv_claim_call(const struct kv_steer_route *route, const struct net_secret *token,
 		  const struct kv_claim *claim, struct msg *m);
 
-/* Would the cluster refuse this @join of a blank node? It binds nothing. 0 also if the node is too
- * old to say. ERR_ACCESS: the token is no good. */
+/* Would the cluster refuse this @join of a blank node? It binds nothing. ERR_ACCESS: the token is no
+ * good. */
 int kv_claim_check_call(const struct kv_steer_route *route, const struct net_secret *token,
 			const struct kv_steer *join, struct msg *m);
 

@@ -27,7 +27,6 @@ struct mount_keep {
 	TAILQ_HEAD(, mount_pages) young, watched; /* the oldest first */
 	uint32_t watched_count;
 	struct env_timer next;
-	bool unsupported;
 };
 
 /* The refresh waits for this mount's writes, and their replies may wait for this keeper, or for
@@ -74,18 +73,14 @@ static void keeper_main(void *arg)
 			p->watch = WATCH_ON;
 			fiber_cond_broadcast(&p->progress);
 		}
-		if (err == ERR_UNSUPPORTED) {
-			mt->keep->unsupported = true;
-			mount__keep_end(p);
-		} else if (err) {
+		if (err)
 			(void)fiber_sleep(KEEP_ERROR_NS);
-		}
 		if (p->watch == WATCH_ON)
 			catch_up(p);
 		if (!fiber_interrupted())
 			continue;
 		fiber_interrupt_clear(); /* the watch has ended, and may have started again */
-		if (p->watch != WATCH_STARTING && !mt->stopping && !mt->keep->unsupported)
+		if (p->watch != WATCH_STARTING && !mt->stopping)
 			fs_keep_end(mt->fs, p->inode->ino);
 		fiber_interrupt_clear();
 		version = 0;
@@ -156,7 +151,7 @@ void mount__keep_soon(struct mount_pages *p)
 	struct mount_keep *k = p->mount->keep;
 	struct env *env = loop_env(p->mount->loop);
 
-	if (p->watch != WATCH_NONE || p->readers == 0 || k->unsupported || mount__pages_in_view(p))
+	if (p->watch != WATCH_NONE || p->readers == 0 || mount__pages_in_view(p))
 		return;
 	p->watch = WATCH_YOUNG;
 	p->watch_ns = env_mono_ns(env);

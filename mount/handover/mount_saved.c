@@ -108,8 +108,6 @@ static void carry_pages(struct carrier *c, struct mount_pages *p)
 	carry_int(c, &p->cutter);
 	carry_int(c, &p->sync_err);
 	(void)carry_check(c, p->sync_err <= 0);
-	if (p->sync_err) /* 0.5.0 keeps it only here */
-		mount__handles_note_error(c->mount, p->ino, p->sync_err);
 	carry_u64(c, &p->fills.count);
 	carry_u64(c, &p->fills.at_answer);
 	carry_u64(c, &p->fills.at_writer);

@@ -10,7 +10,6 @@ new_claim_works() { # new_claim_works NAME NODE
 	within stays "touch $1"
 }
 node_pod() { driver get pods -l app=node --field-selector "spec.nodeName=$1" -o name; }
-says() { driver logs -l "app=$1" --tail 100 | grep -- "$2"; }
 apply_manifest() {
 	sed "s|@IMAGE@|$(driver get daemonset/node -o 'jsonpath={.spec..image}')|" "$1" | kubectl apply -f -
 	driver rollout status --timeout ${WAIT_S}s daemonset/node deployment/controller
@@ -24,8 +23,7 @@ test_start() {
 }
 
 test_the_released_manifest_runs_this_image() {
-	apply_manifest tests/kubernetes/paxfs-0.5.0.yaml
-	soon says controller 'may not watch'
+	apply_manifest build/released/packaging/kubernetes/paxfs.yaml
 	new_claim_works released node1
 }
 

@@ -17,6 +17,7 @@ share() { # the cluster sees nothing else of this tree
 	install -C packaging/kubernetes/paxfs-store.sh "$SHARE/bin/paxfs-store"
 	ln -sf paxfs "$SHARE/bin/mount.paxfs"
 	mkdir -p "$SHARE/tree/build/released"
+	git archive 9d566dbf packaging/kubernetes/paxfs.yaml | tar -x -C "$SHARE/tree/build/released"
 	git archive a3c23f6a packaging/helm | tar -x -C "$SHARE/tree/build/released"
 	cp -r --remove-destination --parents docs/connect/{kubernetes,containers}.md {packaging,tests}/kubernetes packaging/{helm,compose.yaml} \
 		tests/system/lib/{,confined_}lib.sh "$SHARE/tree"

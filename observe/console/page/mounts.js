@@ -5,7 +5,7 @@ import {count, duration, number, size} from './units.js';
 const collator = new Intl.Collator('en', {numeric: true}); // web2 comes before web10
 
 const nameOf = mount => mount.mount ?? `Session ${mount.session}`;
-const modeOf = ({cache, read_only}) => cache ? `${read_only ? 'ro' : 'rw'},cache=${cache}` : null;
+const modeOf = ({cache, read_only}) => `${read_only ? 'ro' : 'rw'},cache=${cache}`;
 const uptimeOf = mount => mount.uptime_seconds + mount.age_seconds;
 const rate = bytes => `${size(bytes)}/s`;
 const load = field => mount => mount.calls_per_second > 0 ? mount[field] : null;

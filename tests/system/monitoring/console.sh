@@ -268,7 +268,7 @@ test_two_hundred_mounts() {
 	lists_mounts '50,100,150,200,1,2,3(,[0-9]+){193}'
 	looks_right mounts
 	js 'one("#sort-mode").click()'
-	lists_mounts '4,16,40,.*,189,196'
+	lists_mounts '4,16,28,.*,195,198'
 	js 'one("#sort-written").focus()'
 	press Enter
 	lists_mounts '199,198,.*,1,50,100,150,200'

@@ -58,14 +58,14 @@
 		return [];
 	},
 
-	// The same with 200 mounts. Every 50th is silent, and every 7th is too old to report its mode.
+	// The same with 200 mounts. Every 50th is silent.
 	addMounts() {
 		const fetch = window.fetch;
 		const mount = n => ({
 			instance: n, session: n, mount: `web${n}:/srv${n === 3 ? '/long'.repeat(30) : ''}`,
-			silent: n % 50 === 0, age_seconds: n % 50 ? 1 : 17 * n, uptime_seconds: n ** 3, version: n % 7 ? '0.6.0' : '0.5.0',
+			silent: n % 50 === 0, age_seconds: n % 50 ? 1 : 17 * n, uptime_seconds: n ** 3, version: n % 7 ? '0.8.0' : '0.7.0',
 			caches: {inodes: n, inode_bytes: n ** 3, lease_objects: n, lease_bytes: n, lease_hits: n},
-			cache: n % 7 ? ['strict', 'close', 'fsync'][n % 3] : undefined, read_only: n % 4 === 0,
+			cache: ['strict', 'close', 'fsync'][n % 3], read_only: n % 4 === 0,
 			calls_per_second: n % 50 * n, mean_seconds: 1 / n ** 2,
 			read_bytes_per_second: 1e9 / n, written_bytes_per_second: n ** 4,
 		});

@@ -92,7 +92,7 @@ test_sighup_opens_the_log_anew() {
 	grep -q stopped "$T/hup.log"
 	! grep -q stopped "$T/hup.log.1"
 }
-# What logrotate runs, with processes of its own alone; one does not know the signal, as older versions.
+# What logrotate runs, with processes of its own alone; one does not catch the signal yet.
 test_logrotate_script() {
 	mkdir "$T/lr"
 	sed -n '/postrotate/,/endscript/{//!p}' "$(dirname "$0")/../../../packaging/init/paxfs.logrotate" >"$T/lr/script"

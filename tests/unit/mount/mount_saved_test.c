@@ -25,8 +25,6 @@
 	extern const uint8_t name##_end[] __attribute__((visibility("hidden")))
 EMBED(state1, "mount1.state");
 EMBED(state2, "mount2.state");
-EMBED(state050, "mount-0.5.0.state");
-EMBED(state060, "mount-0.6.0.state");
 EMBED(state070, "mount-0.7.0.state");
 
 static const struct mount_options options = {.data_cache_mib = 4, .txn_max = 1};
@@ -59,16 +57,6 @@ static void setup(void)
 static void setup_2(void)
 {
 	open_state(state2, state2_end);
-}
-
-static void setup_0_5_0(void)
-{
-	open_state(state050, state050_end);
-}
-
-static void setup_0_6_0(void)
-{
-	open_state(state060, state060_end);
 }
 
 static void setup_0_7_0(void)
@@ -143,8 +131,8 @@ static void check_contents(void *ctx)
 	CHECK(waiter->waited && mount__slot_request(&mt, waiter->slot)->opcode == FUSE_SETLKW);
 	p = mount__pages_of(&mt, mount__slot_request(&mt, waiter->slot)->nodeid);
 	CHECK(p->opens == 2 && p->mappers == 1 && p->fills.count > 0);
-	/* 0.6.0 has dropped the answer, because its thread has opened another file since. */
-	CHECK(TAILQ_EMPTY(&p->answers) == (opened != state1 && opened != state050));
+	/* 0.7.0 has dropped the answer, because its thread has opened another file since. */
+	CHECK(TAILQ_EMPTY(&p->answers) == (opened != state1));
 	CHECK(p->inode->filled && p->inode->lookups > 0 && p->inode->size_max == 8);
 	CHECK(strcmp(busy_find(&mt.calls->busy, p->ino)->name, "late") == 0);
 	copy = block_cache_get(&mt.copies, p->ino, 0, 0, &len);
@@ -161,16 +149,6 @@ static void version_1_loads(void)
 static void version_2_loads(void)
 {
 	CHECK_INT_EQ(saved.data[0], 2);
-	CHECK_OK(run(check_contents));
-}
-
-static void the_state_of_0_5_0_loads(void)
-{
-	CHECK_OK(run(check_contents));
-}
-
-static void the_state_of_0_6_0_loads(void)
-{
 	CHECK_OK(run(check_contents));
 }
 
@@ -324,23 +302,6 @@ static void each_field_reaches_the_successor(void)
 	CHECK_OK(run(upgrade_after_each_change));
 }
 
-static void upgrade_with_error(void *ctx)
-{
-	(void)ctx;
-	CHECK(load() == 0);
-	open_file()->sync_err = ERR_QUOTA;
-	upgrade();
-	for (struct mount_handle *h = NULL; (h = mount__handle_next(&mt, h)) != NULL;)
-		CHECK(-h->shared->write_error == (h->shared->node == open_file()->ino ? ERR_QUOTA : 0));
-	_exit(0);
-}
-
-/* Only the handles outlive a crash of the successor. */
-static void an_unreported_error_reaches_the_handles(void)
-{
-	CHECK_OK(run(upgrade_with_error));
-}
-
 /* ---- bad states ---- */
 
 static void a_later_version_is_refused(void)
@@ -400,13 +361,10 @@ static void no_damage_crashes_the_loader(void)
 static const struct check_test tests[] = {
 	CHECK_TEST_WITH(setup, teardown, version_1_loads),
 	CHECK_TEST_WITH(setup_2, teardown, version_2_loads),
-	CHECK_TEST_WITH(setup_0_5_0, teardown, the_state_of_0_5_0_loads),
-	CHECK_TEST_WITH(setup_0_6_0, teardown, the_state_of_0_6_0_loads),
 	CHECK_TEST_WITH(setup_0_7_0, teardown, the_state_of_0_7_0_loads),
-	CHECK_TEST_WITH(setup_0_5_0, teardown, a_successor_saves_all_that_it_has_loaded),
-	CHECK_TEST_WITH(setup_0_5_0, teardown, large_folios_keep_their_hashes),
-	CHECK_TEST_WITH(setup_0_5_0, teardown, each_field_reaches_the_successor),
-	CHECK_TEST_WITH(setup_0_5_0, teardown, an_unreported_error_reaches_the_handles),
+	CHECK_TEST_WITH(setup, teardown, a_successor_saves_all_that_it_has_loaded),
+	CHECK_TEST_WITH(setup, teardown, large_folios_keep_their_hashes),
+	CHECK_TEST_WITH(setup, teardown, each_field_reaches_the_successor),
 	CHECK_TEST_WITH(setup, teardown, a_later_version_is_refused),
 	CHECK_TEST_WITH(setup, teardown, the_checksum_finds_a_flipped_bit),
 	CHECK_TEST_WITH(setup, teardown, the_tables_must_agree),

@@ -34,7 +34,7 @@ static void on_ready(void *ctx, const char *notice)
 	a->ready_fd = -1;
 }
 
-/* As under earlier versions, the process called mount.paxfs is the one that comes back. */
+/* The process called mount.paxfs is the one that comes back. */
 static int anchor_in_mount_unit(struct mount_args *a, struct anchor_parent *p, struct msg *m)
 {
 	int bare = persist_open_bare(p->path), err;

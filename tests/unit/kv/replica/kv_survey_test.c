@@ -57,7 +57,6 @@ static void names_bring_their_inodes_to_clients(void)
 	CHECK_STR_EQ(survey("5Da", false), "5Da=@6");
 }
 
-/* The bytes of a released client's wish come first, so a released node takes those. */
 static void a_listing_may_leave_inodes_out(void)
 {
 	struct kv_wish w = {lease_key("5D"), lease_key("5E"), .limit = 9, .inodes = 1};

@@ -160,7 +160,6 @@ static void the_coordinator_passes_waivers_on(void)
 	buf_release(&list);
 }
 
-/* Released nodes hand the message to their state machine. */
 static void no_state_machine_accepts_the_message_and_no_part_of_it_counts(void)
 {
 	struct kv_waiver w = waiver_of(ANN);

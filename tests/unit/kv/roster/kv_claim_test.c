@@ -1,11 +1,10 @@
-/* The question before a claim, to a node that is old or learns of the token late. */
+/* The question before a claim, to a node that learns of the token late. */
 #include "base/err.h"
 #include "kv/roster/access_call.h"
 #include "kv/wire.h"
 #include "tests/lib/fiber_case.h"
 
 static unsigned ignorant_calls; /* until the node knows the token */
-static bool is_old;
 static const char *endpoints = "a:1"; /* "silent" and "unpolled" nodes are that */
 
 static int verdict(struct slice claim)
@@ -15,7 +14,7 @@ static int verdict(struct slice claim)
 		return ERR_ACCESS;
 	}
 	if (claim.len > sizeof(struct kv_claim))
-		return is_old ? ERR_ACCESS : ERR_CONDITION;
+		return ERR_CONDITION;
 	CHECK_TRUE(claim.p[0] != 0); /* it names a cluster; otherwise it would bind the token */
 	return ERR_IDENTITY;
 }
@@ -46,11 +45,10 @@ static void ask_main(void *result)
 		kv_claim_check_call(&route, &token, &(struct kv_steer){.op = KV_STEER_JOIN}, NULL);
 }
 
-static int ask(bool old, unsigned lag)
+static int ask(unsigned lag)
 {
 	int result = 1;
 
-	is_old = old;
 	ignorant_calls = lag;
 	start(ask_main, &result);
 	while (result == 1) {
@@ -60,19 +58,17 @@ static int ask(bool old, unsigned lag)
 	return result;
 }
 
-static void only_an_old_node_lets_a_bad_join_pass(void)
+static void a_late_node_refuses_a_bad_join(void)
 {
-	for (unsigned lag = 0; lag < 8; lag++) {
-		CHECK_ERR(ask(false, lag), ERR_CONDITION);
-		CHECK_OK(ask(true, lag));
-	}
-	CHECK_ERR(ask(false, 100), ERR_ACCESS);
+	for (unsigned lag = 0; lag < 8; lag++)
+		CHECK_ERR(ask(lag), ERR_CONDITION);
+	CHECK_ERR(ask(100), ERR_ACCESS);
 }
 
 static void each_search_passes_silent_nodes(void)
 {
 	endpoints = "silent,silent,a:1,a:2,a:3";
-	CHECK_OK(ask(true, 0));
+	CHECK_ERR(ask(0), ERR_CONDITION);
 }
 
 static void an_unpolled_node_does_not_delay_a_refusal(void)
@@ -80,14 +76,14 @@ static void an_unpolled_node_does_not_delay_a_refusal(void)
 	uint64_t begin_ns = fe.now_ns;
 
 	endpoints = "a:1,a:2,unpolled";
-	CHECK_ERR(ask(false, 1000), ERR_ACCESS);
+	CHECK_ERR(ask(1000), ERR_ACCESS);
 	CHECK_TRUE(fe.now_ns - begin_ns < 5 * NS_PER_S);
 	endpoints = "unpolled";
-	CHECK_ERR(ask(false, 0), ERR_UNREACHABLE);
+	CHECK_ERR(ask(0), ERR_UNREACHABLE);
 }
 
 static const struct check_test tests[] = {
-	TEST(only_an_old_node_lets_a_bad_join_pass),
+	TEST(a_late_node_refuses_a_bad_join),
 	TEST(each_search_passes_silent_nodes),
 	TEST(an_unpolled_node_does_not_delay_a_refusal),
 };

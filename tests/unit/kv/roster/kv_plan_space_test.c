@@ -231,7 +231,7 @@ static void only_a_silent_member_holds_a_move_up(void)
 			CHECK_TRUE(kv_members_have(&pw.roster.groups[g].members, 6));
 }
 
-static void nothing_moves_within_a_disk_or_beside_a_released_program(void)
+static void nothing_moves_within_a_disk_or_beside_a_node_without_an_account(void)
 {
 	begin(4, 8, 2 * PW_GIB, 10 * MIB);
 	leave_free(1, 50 * MIB);
@@ -655,7 +655,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(meta_leaves_only_a_disk_that_is_nearly_full),
 	CHECK_TEST(labels_and_operators_count_more_than_space),
 	CHECK_TEST(only_a_silent_member_holds_a_move_up),
-	CHECK_TEST(nothing_moves_within_a_disk_or_beside_a_released_program),
+	CHECK_TEST(nothing_moves_within_a_disk_or_beside_a_node_without_an_account),
 	CHECK_TEST(a_repair_avoids_a_disk_that_would_fill_first),
 	CHECK_TEST(an_equal_disk_replaces_a_dead_one),
 	CHECK_TEST(equal_disks_take_the_copies_of_a_single_node),

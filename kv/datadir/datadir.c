@@ -354,11 +354,6 @@ int datadir_inspect(const char *path, struct datadir *out, struct msg *m)
 	return out->fd < 0 ? sys_error(m, "open", path) : datadir__identity_read(out, 0, m);
 }
 
-int datadir_inspect_copy(struct datadir *d)
-{
-	return datadir__identity_read_file(d, DATADIR_NODE_COPY, 0, NULL);
-}
-
 static int remove_one(const char *path, const struct stat *st, int type, struct FTW *at)
 {
 	(void)st;

@@ -14,6 +14,11 @@ int datadir__identity_read(struct datadir *d, uint32_t node, struct msg *m)
 	return datadir__identity_read_file(d, DATADIR_NODE, node, m);
 }
 
+int datadir_inspect_copy(struct datadir *d)
+{
+	return datadir__identity_read_file(d, DATADIR_NODE_COPY, 0, NULL);
+}
+
 int datadir__identity_read_file(struct datadir *d, const char *name, uint32_t node, struct msg *m)
 {
 	struct buf b = BUF_INIT;

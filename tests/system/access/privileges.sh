@@ -103,6 +103,17 @@ test_confined_mounts() {
 	mount_at "$OTHER" "keyfile=$T/tools.key"
 	privileged "$OTHER"
 }
+test_a_remount_of_a_confined_part_keeps_nosuid() {
+	unmount_quietly "$OTHER"
+	mkdir "$OWN/part"
+	plant "$OWN/part"
+	mount --bind "$OWN/part" "$OTHER"
+	ln -sf "$PAXFS" "$T/mount.paxfs"
+	"$T/mount.paxfs" "$(endpoints_of a)" "$OTHER" -o remount,rw
+	is gains "$OTHER" ''
+	umount "$OTHER"
+	rm -r "$OWN/part"
+}
 # mount(8) turns `-o remount,suid,dev` into these options.
 test_a_remount_of_another_subdirectory_lifts_nosuid() {
 	mount_at "$OTHER" subdir=/plain,nosuid,nodev

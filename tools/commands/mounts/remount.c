@@ -16,7 +16,8 @@
 #include "tools/commands/mounts/persist.h"
 #include "tools/commands/mounts/remount.h"
 
-/* The last one is on top. Only the mount of a subdirectory, which may be confined, gets `flags`. */
+/* The last one is on top. Only the mount of a subdirectory, which may be confined, gets `flags`.
+ * A bind mount of a part has no `root`. */
 static struct mount_row row_at(const char *path)
 {
 	struct mount_row top = {.place = path};
@@ -27,6 +28,7 @@ static struct mount_row row_at(const char *path)
 		top.paxfs = s.row.paxfs;
 		top.device = s.row.device;
 		top.owner = s.row.owner;
+		top.root = strcmp(s.row.root, "/") == 0 ? "/" : NULL;
 		top.flags = strstr(s.row.type, MOUNT_TYPE_SUBDIR) ? s.row.flags : 0;
 	}
 	return top;
@@ -66,10 +68,10 @@ static unsigned long flags_of(const struct mount_options *o)
 	return f;
 }
 
-/* Mounts of 0.7.0 answer EOPNOTSUPP. */
-static bool may_be_confined(const char *path)
+/* Only the root can tell. Mounts of 0.7.0 answer EOPNOTSUPP. */
+static bool may_be_confined(const struct mount_row *row)
 {
-	return lgetxattr(path, CONFINED_XATTR, NULL, 0) >= 0 ||
+	return !row->root || lgetxattr(row->place, CONFINED_XATTR, NULL, 0) >= 0 ||
 	       (errno != ENODATA && errno != EOPNOTSUPP);
 }
 
@@ -80,7 +82,7 @@ static unsigned long implied_flags(const struct mount_row *row, const struct mou
 	unsigned long flags =
 		row->flags & ((o->has_suid ? 0ul : MS_NOSUID) | (o->has_dev ? 0ul : MS_NODEV));
 
-	return flags && may_be_confined(row->place) ? flags : 0;
+	return flags && may_be_confined(row) ? flags : 0;
 }
 
 static int change(const char *path, unsigned long flags, struct msg *m)

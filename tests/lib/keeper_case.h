@@ -15,6 +15,8 @@ struct group {
 	struct tsm *tsm;
 	uint64_t slot;
 	bool down;
+	bool nudges; /* it answers every second read with ERR_WRONG_SHARD */
+	uint32_t reads;
 };
 
 static struct kcf k;
@@ -49,6 +51,8 @@ static inline int answer(uint8_t type, const struct kv_group_request *q, struct 
 		sees(q->group, q->body);
 	if (type == KV_EXEC)
 		execute(g, q->body);
+	else if (type == KV_READ && g->nudges && g->reads++ % 2 == 0)
+		tsm_reply_encode_error(body, ERR_WRONG_SHARD);
 	else if (type == KV_READ)
 		tsm_read(g->tsm, 1, q->body, k.now_ns);
 	else if (type == KV_WATCH && fiber_sleep(20 * NS_PER_MS) == 0)

@@ -16,6 +16,7 @@
 static struct {
 	uint32_t group, node; /* node 0: nothing is planted */
 	bool noted;
+	bool is_value;	  /* all members have the key, so their tallies agree */
 	uint64_t repairs; /* of that node, before */
 } plant;
 
@@ -111,7 +112,8 @@ static bool is_repaired(void)
 {
 	const struct sim_node *n = sim_node_of(plant.node);
 
-	return sim_node_well(n) && !sim_disk_engine_has(n->machine.disk, plant.group, PLANTED) &&
+	return sim_node_well(n) &&
+	       (plant.is_value || !sim_disk_engine_has(n->machine.disk, plant.group, PLANTED)) &&
 	       (n->kv->repair.repairs > plant.repairs || !n->kv->groups[plant.group]);
 }
 
@@ -164,11 +166,19 @@ static void keep_and_discard(void)
 	sim__loop_post(n->loop, &command, sim_now());
 }
 
+static void put_plant(uint32_t node, const char *value)
+{
+	struct engine_group *g = kv_apply_engine(sim_node_of(node)->kv->groups[plant.group]->apply);
+
+	engine_begin(g);
+	engine_put(g, TABLE_STATE, slice_str(PLANTED), slice_str(value));
+	engine_commit(g, engine_applied(g));
+}
+
 void sim_scrub_plant(void)
 {
 	uint32_t group = (uint32_t)sim_below(sim_groups() + 1), leader;
 	const struct kv_members *m;
-	struct engine_group *g;
 
 	if (!is_ready_to_plant())
 		(void)sim_run_until(is_ready_to_plant, FIND_MAX_NS);
@@ -180,11 +190,11 @@ void sim_scrub_plant(void)
 	plant.group = group;
 	plant.node = m->ids[sim_below(m->count)];
 	sim_trace("node %u gets a record in group %u that no other has", plant.node, group);
-	g = kv_apply_engine(sim_node_of(plant.node)->kv->groups[group]->apply);
+	plant.is_value = sim_seed() % 4 == 0;
 	plant.repairs = sim_node_of(plant.node)->kv->repair.repairs;
-	engine_begin(g);
-	engine_put(g, TABLE_STATE, slice_str(PLANTED), slice_str("x"));
-	engine_commit(g, engine_applied(g));
+	for (const uint32_t *id = m->ids; id < m->ids + m->count; id++)
+		if (*id == plant.node || plant.is_value)
+			put_plant(*id, *id == plant.node ? "x" : "y");
 	configure(NS_PER_S);
 	sim_run(sim_now() + sim_below(1200 * NS_PER_MS));
 	leader = sim_cluster_leader(group);

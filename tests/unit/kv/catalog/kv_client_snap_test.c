@@ -401,7 +401,25 @@ static void a_drop_reaches_a_group_that_the_layout_lacks(void)
 	tell(drop_after_a_birth);
 }
 
+static void nudged_survey(void)
+{
+	struct kv_snaps l;
+
+	CHECK_OK(create("a"));
+	CHECK_OK(kv_snaps_list(k.client, &l, &m));
+	groups[1].nudges = true;
+	CHECK_OK(kv_snaps_measure(k.client, &l, &m));
+	CHECK_TRUE(groups[1].reads >= 2);
+	kv_snaps_release(&l);
+}
+
+static void a_survey_asks_again_after_a_hint_at_a_new_layout(void)
+{
+	tell(nudged_survey);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(a_survey_asks_again_after_a_hint_at_a_new_layout),
 	CHECK_TEST(each_change_happens_once_although_answers_are_lost),
 	CHECK_TEST(weeks_begin_on_monday_and_months_on_the_first),
 	CHECK_TEST(no_group_is_held_while_another_is_down),

@@ -58,7 +58,10 @@ FUSE_CFLAGS := $(shell pkg-config --cflags fuse3 2>/dev/null | sed 's/-I/-isyste
 # msgpack-c took that name, for its library too, in version 6.
 LIBS_base := $(shell pkg-config --libs msgpack-c 2>/dev/null || pkg-config --libs msgpack 2>/dev/null) -lbsd
 LIBS_net := -luv -lssl
+# Only tests link RocksDB. The product loads it later, so the linker cannot see what to export for it.
 LIBS_kv := -lrocksdb
+ROCKS_EXPORTS := -Wl,--export-dynamic-symbol=_ZN7rocksdb6crc32c6ExtendEjPKcm
+ROCKS_SONAME = $(shell objdump -p $$($(CC) -print-file-name=librocksdb.so) | awk '$$1 == "SONAME" { print $$2 }')
 LIBS_mount := $(shell pkg-config --libs fuse3 2>/dev/null)
 LIBS_tools := -ljansson
 LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_kv) $(LIBS_net) -lcrypto $(LIBS_base) -lpthread -lm
@@ -123,7 +126,7 @@ define LINK
 	@mkdir -p $(@D)
 	@echo "  LINK  $@"
 	$(Q)$(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) \
-		-Wl,--end-group $(1) $(LIBS)
+		-Wl,--end-group $(1) $(ROCKS_EXPORTS) $(LIBS)
 endef
 
 $(BUILD)/paxfs: $(BUILD)/tools/paxfs_main.o $(call libs_of,tools)
@@ -149,6 +152,7 @@ $(HELPER_BIN): $(BUILD)/%: $(BUILD)/%_main.o $(call libs_of,tools)
 
 $(BUILD)/mount/%.o $(BUILD)/tests/%.o: CPPFLAGS += $(FUSE_CFLAGS)
 $(BUILD)/tests/%.o: CONVERSION :=
+$(BUILD)/kv/engine/rocks/engine_rocks_library.o: CPPFLAGS += -DROCKS_SONAME='"$(ROCKS_SONAME)"'
 # ccache 4.7 does not notice a change of a file that #embed names.
 $(BUILD)/observe/console/console_page.o: export CCACHE_DISABLE := 1
 

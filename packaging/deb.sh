@@ -54,9 +54,15 @@ changelog() {
 }
 
 depends() { # depends BINARY
+	local loaded=()
+
 	mkdir -p "$tmp/debian"
 	touch "$tmp/debian/control" # dpkg-shlibdeps wants a source package
-	(cd "$tmp" && dpkg-shlibdeps -O "$1") | sed -n 's/^shlibs:Depends=//p'
+	if [ "${1##*/}" = paxfs ]; then # it loads RocksDB at run time
+		loaded=("$tmp/loaded")
+		/usr/bin/gcc -x c - -o "$tmp/loaded" -Wl,--no-as-needed -lrocksdb <<<'int main(void) {}'
+	fi
+	(cd "$tmp" && dpkg-shlibdeps -O "$1" "${loaded[@]}") | sed -n 's/^shlibs:Depends=//p'
 }
 
 split_off() { # split_off PACKAGE PATH...

@@ -10,6 +10,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "kv/engine/rocks/engine_rocks_library.h"
 #include "observe/http_library.h"
 #include "tools/backup/archive_library.h"
 
@@ -65,6 +66,7 @@ static int plain_sync_range(int fd, off_t at, off_t len, unsigned flags)
 #define SYMBOL(name, function) {name, {(void (*)(void))(function)}},
 #define HTTP(name)    SYMBOL("MHD_" #name, MHD_##name)
 #define ARCHIVE(name) SYMBOL("archive_" #name, archive_##name)
+#define ROCKS(name)   SYMBOL("rocksdb_" #name, rocksdb_##name)
 static struct symbol {
 	const char *name;
 	union {
@@ -76,7 +78,7 @@ static struct symbol {
 	SYMBOL("open", glibc_open) SYMBOL("rename", plain_rename) SYMBOL("unlink", plain_unlink)
 	SYMBOL("fsync", plain_fsync) SYMBOL("fdatasync", plain_fdatasync)
 	SYMBOL("sync_file_range", plain_sync_range)
-	HTTP_FUNCTIONS(HTTP) PAX_FUNCTIONS(ARCHIVE) COMPRESSION_FUNCTIONS(ARCHIVE)
+	HTTP_FUNCTIONS(HTTP) PAX_FUNCTIONS(ARCHIVE) COMPRESSION_FUNCTIONS(ARCHIVE) ROCKS_FUNCTIONS(ROCKS)
 };
 /* clang-format on */
 
@@ -89,7 +91,8 @@ void *static_load_module(const char *file, int mode)
 
 void *static_dlopen(const char *file, int mode)
 {
-	bool is_linked = file && (strstr(file, "libarchive.") || strstr(file, "libmicrohttpd."));
+	bool is_linked = file && (strstr(file, "libarchive.") || strstr(file, "libmicrohttpd.") ||
+				  strstr(file, "librocksdb."));
 
 	(void)mode;
 	return is_linked ? symbols : NULL;
@@ -97,7 +100,9 @@ void *static_dlopen(const char *file, int mode)
 
 void *static_dlsym(void *library, const char *name)
 {
-	for (size_t i = 0; library != RTLD_DEFAULT && i < sizeof(symbols) / sizeof(symbols[0]); i++)
+	bool is_hook = library == RTLD_DEFAULT && !strstr(name, "rocksdb_");
+
+	for (size_t i = 0; !is_hook && i < sizeof(symbols) / sizeof(symbols[0]); i++)
 		if (strcmp(symbols[i].name, name) == 0)
 			return symbols[i].address;
 	return NULL;

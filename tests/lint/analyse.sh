@@ -40,7 +40,7 @@ for tool in cppcheck clang-tidy-22 clang-22; do
 	command -v $tool >/dev/null || { echo "$tool is missing: run ./deps.sh"; echo "0 passed, 1 failed"; exit 1; }
 done
 all=$(c_files "${CODE_FOLDERS[@]}" | grep '\.c$' | grep -vxF $flawed)
-flags=(-Itests/lint/model -I. -Ilibpaxfs -D_GNU_SOURCE -DFUSE_USE_VERSION=314)
+flags=(-Itests/lint/model -I. -Ilibpaxfs -D_GNU_SOURCE -DFUSE_USE_VERSION=314 '-DROCKS_SONAME="librocksdb.so"')
 read -ra foreign < <(pkg-config --cflags fuse3 | sed 's/-I/-isystem /g')
 foreign+=(-isystem "${BUILD:-build}/csi") # the output of protoc-c
 

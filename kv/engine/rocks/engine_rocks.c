@@ -1,8 +1,6 @@
 /* The engine on RocksDB. Its WAL is off: the Paxos log is the WAL. A commit is one write batch,
  * with the group's applied slot; a flush takes all column families at once; so what a crash
  * leaves is, of every group, the state of some slot at or behind the last flush. */
-#include <rocksdb/c.h>
-
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -101,7 +99,7 @@ int rocks__error(struct rocks *r, char *text, const char *doing, unsigned family
 	logger_write_limited(&limit, 5, LOG_ERROR_, /* RocksDB's text may quote keys, too */
 			     "engine %s: %s of %s, key " LOG_NAME ": " LOG_NAME " (%s)", r->dir, doing,
 			     rocks__family_name(family), key.len ? where : "-", text, err_text(err));
-	rocksdb_free(text);
+	rocksdb.free(text);
 	return err;
 }
 
@@ -114,23 +112,23 @@ int rocks__read(struct rocks *r, const rocksdb_readoptions_t *how, unsigned fami
 	const char *p;
 	size_t len;
 	rocksdb_pinnableslice_t *value =
-		rocksdb_get_pinned_cf(r->db, how, r->families[family], (const char *)key.p,
+		rocksdb.get_pinned_cf(r->db, how, r->families[family], (const char *)key.p,
 				      key.len, &text);
 	int err;
 
 	if (rocks__thread_was_refused()) { /* see rocks__size_read */
-		rocksdb_free(text);
+		rocksdb.free(text);
 		if (value)
-			rocksdb_pinnableslice_destroy(value);
+			rocksdb.pinnableslice_destroy(value);
 		return ERR_BUSY;
 	}
 	if (text)
 		return rocks__error(r, text, "read", family, key);
 	if (!value)
 		return ERR_NOT_FOUND;
-	p = rocksdb_pinnableslice_value(value, &len);
+	p = rocksdb.pinnableslice_value(value, &len);
 	err = buf_set(out, slice_of(p, len));
-	rocksdb_pinnableslice_destroy(value);
+	rocksdb.pinnableslice_destroy(value);
 	return err;
 }
 
@@ -173,7 +171,7 @@ void rocks__record_put(struct rocks *r, rocksdb_writebatch_t *writes, uint32_t g
 	CHECK(rec.generation >= ROCKS_FIRST_GENERATION);
 	le32_put(value, rec.generation);
 	le64_put(value + 4, rec.applied);
-	rocksdb_writebatch_put_cf(writes, r->families[ROCKS_META], (const char *)k.p, k.len,
+	rocksdb.writebatch_put_cf(writes, r->families[ROCKS_META], (const char *)k.p, k.len,
 				  (const char *)value, sizeof(value));
 }
 

@@ -1,5 +1,4 @@
-/* Shared inside kv/engine_rocks*.c only; include <rocksdb/c.h> before it. engine.md describes
- * the keys.
+/* Shared inside kv/engine_rocks*.c only. engine.md describes the keys.
  *
  *   engine_rocks.c          keys, records, errors
  *   engine_rocks_commit.c   commits, held batches, gets
@@ -31,6 +30,7 @@
 #include "kv/engine/engine_blobs.h"
 #include "kv/engine/engine_internal.h"
 #include "kv/engine/rocks/engine_rocks_calls.h"
+#include "kv/engine/rocks/engine_rocks_library.h"
 #include "kv/engine/rocks/engine_rocks_manifest.h"
 #include "kv/engine/engine_room.h"
 
@@ -194,7 +194,7 @@ static inline bool rocks__starved(const struct rocks *r)
 static inline struct slice rocks__iter_key(const rocksdb_iterator_t *it)
 {
 	size_t len;
-	const char *p = rocksdb_iter_key(it, &len);
+	const char *p = rocksdb.iter_key(it, &len);
 
 	return slice_of(p, len);
 }

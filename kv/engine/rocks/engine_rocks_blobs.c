@@ -3,8 +3,6 @@
  * RocksDB copies a living value out of the oldest files, a share of all
  * (blob_garbage_collection_age_cutoff), when it compacts the table that refers to it. So that share is
  * set, the tables that refer to those files are compacted, one a step, and the share goes back to 0. */
-#include <rocksdb/c.h>
-
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,7 +26,7 @@ bool rocks__has_blobs(unsigned family)
 static char *map_read(struct rocks *r, unsigned family, struct blob_map *m)
 {
 	static struct logger_limit limit;
-	char *text = rocksdb_property_value_cf(r->db, r->families[family], "rocksdb.sstables");
+	char *text = rocksdb.property_value_cf(r->db, r->families[family], "rocksdb.sstables");
 
 	*m = (struct blob_map){0};
 	if (!text || blob_map_parse(m, text) != 0)
@@ -68,7 +66,7 @@ static bool survey(struct rocks *r, unsigned family)
 	b->yield = blob_yield(&m);
 	b->yield_of = garbage;
 	blob_map_release(&m);
-	rocksdb_free(text);
+	rocksdb.free(text);
 	end = mono_clock_ns();
 	b->yield_next_ns = end + (end - begin) * SURVEY_PAUSE;
 	return true;
@@ -184,7 +182,7 @@ static bool step(struct rocks *r, unsigned family, uint64_t usable)
 		atomic_store(&r->room.collects, false);
 	}
 	blob_map_release(&m);
-	rocksdb_free(text);
+	rocksdb.free(text);
 	return goes;
 }
 

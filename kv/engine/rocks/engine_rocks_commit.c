@@ -1,7 +1,5 @@
 /* Commits and gets. A batch is *held* in memory if the group's next batches will probably replace
  * much of it (engine.md, "Held batches"). */
-#include <rocksdb/c.h>
-
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "kv/engine/rocks/engine_rocks.h"
@@ -69,9 +67,9 @@ static void add_node(struct writing *w, const struct engine_node *node)
 	w->bytes += engine_node_bytes(node);
 	w->deleted += bytes_deleted(r, node, k);
 	if (node->deleted)
-		rocksdb_writebatch_delete_cf(w->writes, family, (const char *)k.p, k.len);
+		rocksdb.writebatch_delete_cf(w->writes, family, (const char *)k.p, k.len);
 	else
-		rocksdb_writebatch_put_cf(w->writes, family, (const char *)k.p, k.len,
+		rocksdb.writebatch_put_cf(w->writes, family, (const char *)k.p, k.len,
 					  (const char *)v.p, v.len);
 }
 
@@ -89,7 +87,7 @@ static rocksdb_writebatch_t *spare_take(struct rocks *r)
 {
 	rocksdb_writebatch_t *writes = atomic_exchange(&r->spare, NULL);
 
-	return writes ? writes : rocksdb_writebatch_create();
+	return writes ? writes : rocksdb.writebatch_create();
 }
 
 static void spare_return(struct rocks *r, rocksdb_writebatch_t *writes, size_t size)
@@ -97,7 +95,7 @@ static void spare_return(struct rocks *r, rocksdb_writebatch_t *writes, size_t s
 	if (size <= SPARE_BYTES_MAX)
 		writes = atomic_exchange(&r->spare, writes);
 	if (writes)
-		rocksdb_writebatch_destroy(writes);
+		rocksdb.writebatch_destroy(writes);
 }
 
 /* Empties the held batch and @batch (may be NULL) into one WriteBatch. Under held_lock. */
@@ -117,7 +115,7 @@ static void write_out(struct rocks_group *g, struct engine_layer *batch, uint64_
 	if (batch && rocks__decision_is_due(g))
 		rocks__decision_write(g, w.writes);
 	rocks__record_put(r, w.writes, g->base.id, (struct rocks_record){g->generation, applied});
-	rocksdb_writebatch_data(w.writes, &size);
+	rocksdb.writebatch_data(w.writes, &size);
 	rocks__write(r, w.writes);
 	atomic_fetch_add(&r->base.unflushed_bytes, not_replaced);
 	atomic_fetch_sub(&r->base.held_bytes, held_bytes);
@@ -218,7 +216,7 @@ void rocks__commit(struct engine_group *base, uint64_t applied)
 	struct rocks *r = rocks_of(base->engine);
 	struct engine_layer *batch = base->batch;
 
-	rocksdb_set_perf_level(rocksdb_disable); /* by default, each thread counts its comparisons */
+	rocksdb.set_perf_level(rocksdb_disable); /* by default, each thread counts its comparisons */
 	rocks__await_memory(r, batch->bytes); /* without the lock: readers need it */
 	pthread_mutex_lock(&g->held_lock);
 	base->holds_batch = !rocks__decision_is_due(g) && hold(g, batch);

@@ -4,8 +4,6 @@
  *
  * An open reads the list of all files. So a scan that ends amid its group *parks* that copy for the
  * next one. */
-#include <rocksdb/c.h>
-
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -95,22 +93,22 @@ static bool bypass_cache(const char *dir)
 
 static int open_copy(struct rocks *copy)
 {
-	rocksdb_options_t *plain = rocksdb_options_create(), *o = rocksdb_options_create();
+	rocksdb_options_t *plain = rocksdb.options_create(), *o = rocksdb.options_create();
 	const rocksdb_options_t *options[ROCKS_FAMILIES];
 	const char *names[ROCKS_FAMILIES];
 	char *text = NULL;
 
-	rocksdb_get_options_from_string(plain, COPY_OPTIONS, o, &text);
+	rocksdb.get_options_from_string(plain, COPY_OPTIONS, o, &text);
 	CHECK(text == NULL);
-	rocksdb_options_set_use_direct_reads(o, bypass_cache(copy->dir));
+	rocksdb.options_set_use_direct_reads(o, bypass_cache(copy->dir));
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++) {
 		options[i] = o;
 		names[i] = rocks__family_name(i);
 	}
-	copy->db = rocksdb_open_for_read_only_column_families(o, copy->dir, (int)ROCKS_FAMILIES, names,
+	copy->db = rocksdb.open_for_read_only_column_families(o, copy->dir, (int)ROCKS_FAMILIES, names,
 							      options, copy->families, 0, &text);
-	rocksdb_options_destroy(o);
-	rocksdb_options_destroy(plain);
+	rocksdb.options_destroy(o);
+	rocksdb.options_destroy(plain);
 	return text ? rocks__error(copy, text, "check", ROCKS_META, (struct slice){0}) : 0;
 }
 
@@ -118,13 +116,13 @@ static int open_copy(struct rocks *copy)
 static int read_own_records(struct rocks *copy)
 {
 	rocksdb_iterator_t *it =
-		rocksdb_create_iterator_cf(copy->db, copy->read_all, copy->families[ROCKS_META]);
+		rocksdb.create_iterator_cf(copy->db, copy->read_all, copy->families[ROCKS_META]);
 	char *text = NULL;
 
-	for (rocksdb_iter_seek_to_first(it); rocksdb_iter_valid(it);)
-		rocksdb_iter_next(it);
-	rocksdb_iter_get_error(it, &text);
-	rocksdb_iter_destroy(it);
+	for (rocksdb.iter_seek_to_first(it); rocksdb.iter_valid(it);)
+		rocksdb.iter_next(it);
+	rocksdb.iter_get_error(it, &text);
+	rocksdb.iter_destroy(it);
 	return text ? rocks__error(copy, text, "check", ROCKS_META, (struct slice){0}) : 0;
 }
 
@@ -132,11 +130,11 @@ static int read_own_records(struct rocks *copy)
 static void enable_deletions(rocksdb_t *db)
 {
 	void (*with_force)(rocksdb_t *, unsigned char, char **) =
-		_Generic(&rocksdb_enable_file_deletions, void (*)(rocksdb_t *, char **): NULL,
-			 default: rocksdb_enable_file_deletions);
+		_Generic(rocksdb.enable_file_deletions, void (*)(rocksdb_t *, char **): NULL,
+			 default: rocksdb.enable_file_deletions);
 	void (*without)(rocksdb_t *, char **) =
-		_Generic(&rocksdb_enable_file_deletions,
-			 void (*)(rocksdb_t *, char **): rocksdb_enable_file_deletions, default: NULL);
+		_Generic(rocksdb.enable_file_deletions,
+			 void (*)(rocksdb_t *, char **): rocksdb.enable_file_deletions, default: NULL);
 	char *text = NULL;
 
 	if (with_force)
@@ -152,8 +150,8 @@ static void close_copy(struct rocks *copy)
 {
 	rocks__thread_keeps_files(true);
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
-		rocksdb_column_family_handle_destroy(copy->families[i]);
-	rocksdb_close(copy->db);
+		rocksdb.column_family_handle_destroy(copy->families[i]);
+	rocksdb.close(copy->db);
 	rocks__thread_keeps_files(false);
 }
 
@@ -210,7 +208,7 @@ static int scan_new_copy(struct disk_source *s)
 	if (err)
 		return err;
 	s->until_ns = mono_clock_ns() + COPY_NS;
-	rocksdb_disable_file_deletions(s->rocks->db, &text);
+	rocksdb.disable_file_deletions(s->rocks->db, &text);
 	CHECK(text == NULL);
 	err = open_copy(&s->copy);
 	if (err)

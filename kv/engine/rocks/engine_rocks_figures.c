@@ -1,8 +1,6 @@
 /* The sizes of RocksDB's files, and the size of the cache, which follows them. RocksDB walks all
  * blob files for each answer, under its lock. So the engine asks only when the files have changed,
  * and engine_stats_get() never asks. */
-#include <rocksdb/c.h>
-
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -63,7 +61,7 @@ static void size_cache(struct rocks *r, uint64_t tables)
 	uint64_t least = r->memtable_max; /* the other half of the memory */
 	uint64_t size = u64_min(least + tables / CACHE_OF_TABLES, r->figures.cache_max);
 
-	rocksdb_cache_set_capacity(r->cache, (size_t)u64_max(size, least));
+	rocksdb.cache_set_capacity(r->cache, (size_t)u64_max(size, least));
 }
 
 /* ---- files ---- */
@@ -121,6 +119,6 @@ void rocks__stats(struct engine *e, struct engine_stats *out)
 	out->block_bytes = held + atomic_load(&r->figures.block_bytes);
 	out->block_slack = 2 * r->memtable_max; /* four flushes, then their tables are merged */
 	out->memory_bytes =
-		held + atomic_load(&r->memtable_bytes) + rocksdb_cache_get_usage(r->cache);
+		held + atomic_load(&r->memtable_bytes) + rocksdb.cache_get_usage(r->cache);
 	out->disk_bytes = atomic_load(&r->figures.disk_bytes);
 }

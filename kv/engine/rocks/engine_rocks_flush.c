@@ -1,6 +1,4 @@
 /* Writes; flushes of all families at once; figures. */
-#include <rocksdb/c.h>
-
 #include <string.h>
 
 #include "base/check.h"
@@ -31,20 +29,20 @@ static void add_tick(struct rocks *r, rocksdb_writebatch_t *writes, unsigned fam
 {
 	const char *p = (const char *)key.p;
 
-	rocksdb_writebatch_put_cf(writes, r->families[family], p, key.len, "", 0);
-	rocksdb_writebatch_singledelete_cf(writes, r->families[family], p, key.len);
+	rocksdb.writebatch_put_cf(writes, r->families[family], p, key.len, "", 0);
+	rocksdb.writebatch_singledelete_cf(writes, r->families[family], p, key.len);
 }
 
 static void write_or_die(struct rocks *r, rocksdb_writebatch_t *writes)
 {
 	char *text = NULL;
 
-	rocksdb_write(r->db, r->write, writes, &text);
+	rocksdb.write(r->db, r->write, writes, &text);
 	if (text && rocks__error_code(text) == ERR_CORRUPT)
 		broken(r, text);
 	if (text)
 		logger_die("engine %s: write: %s", r->dir, text);
-	rocksdb_writebatch_clear(writes);
+	rocksdb.writebatch_clear(writes);
 }
 
 /* The C API flushes one family at a time, which would tear batches apart. A manual compaction of a
@@ -59,11 +57,11 @@ static void write_or_die(struct rocks *r, rocksdb_writebatch_t *writes)
  * flushes. */
 static void begin_flush(struct rocks *r, unsigned family, struct slice tick)
 {
-	rocksdb_writebatch_t *w = rocksdb_writebatch_create();
+	rocksdb_writebatch_t *w = rocksdb.writebatch_create();
 	uint8_t count[8];
 
 	le64_put(count, ++r->flushes);
-	rocksdb_writebatch_put_cf(w, r->families[ROCKS_META], KEY_FLUSHES, strlen(KEY_FLUSHES),
+	rocksdb.writebatch_put_cf(w, r->families[ROCKS_META], KEY_FLUSHES, strlen(KEY_FLUSHES),
 				  (const char *)count, sizeof(count));
 	rocks__purge_save(r, w);
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
@@ -73,7 +71,7 @@ static void begin_flush(struct rocks *r, unsigned family, struct slice tick)
 	atomic_store(&r->flusher.written_before, rocks__flush_written());
 	atomic_store(&r->flusher.bytes, atomic_load(&r->memtable_bytes));
 	pthread_rwlock_unlock(&r->begin_lock);
-	rocksdb_writebatch_destroy(w);
+	rocksdb.writebatch_destroy(w);
 }
 
 /* The call lasts as long as the flush waits for space. So a thread of its own makes it, and the caller
@@ -85,7 +83,7 @@ static void *flusher(void *arg)
 	while (rocks__worker_sleep(&r->flusher.worker, 3600 * NS_PER_S)) {
 		if (!atomic_load(&r->flusher.busy))
 			continue;
-		rocksdb_compact_range_cf_opt(r->db, r->families[ROCKS_TICK], r->compact, KEY_TICK,
+		rocksdb.compact_range_cf_opt(r->db, r->families[ROCKS_TICK], r->compact, KEY_TICK,
 					     strlen(KEY_TICK), KEY_TICK, strlen(KEY_TICK));
 		atomic_store(&r->flusher.busy, false);
 		rocks__worker_wake(&r->flusher.caller);
@@ -121,11 +119,11 @@ static void account(struct rocks *r, uint64_t unflushed)
 /* Why RocksDB takes no writes, to be freed; NULL: it does. */
 static char *refusal(struct rocks *r)
 {
-	rocksdb_writebatch_t *nothing = rocksdb_writebatch_create();
+	rocksdb_writebatch_t *nothing = rocksdb.writebatch_create();
 	char *text = NULL;
 
-	rocksdb_write(r->db, r->write, nothing, &text);
-	rocksdb_writebatch_destroy(nothing);
+	rocksdb.write(r->db, r->write, nothing, &text);
+	rocksdb.writebatch_destroy(nothing);
 	return text;
 }
 
@@ -134,12 +132,12 @@ void rocks__check_broken(struct rocks *r)
 	uint64_t errors = 0;
 	char *why;
 
-	if (rocksdb_property_int(r->db, "rocksdb.background-errors", &errors) != 0 || errors == 0)
+	if (rocksdb.property_int(r->db, "rocksdb.background-errors", &errors) != 0 || errors == 0)
 		return;
 	why = refusal(r);
 	if (why && rocks__error_code(why) == ERR_CORRUPT)
 		broken(r, why);
-	rocksdb_free(why);
+	rocksdb.free(why);
 }
 
 /* Is the last flush on disk? */
@@ -163,12 +161,12 @@ static int look(struct rocks *r, bool *landed)
  * flush may know more. */
 static int flush_failed(struct rocks *r)
 {
-	rocksdb_flushoptions_t *how = rocksdb_flushoptions_create();
+	rocksdb_flushoptions_t *how = rocksdb.flushoptions_create();
 	char *why = refusal(r);
 
 	if (!why)
-		rocksdb_flush_cf(r->db, how, r->families[ROCKS_TICK], &why);
-	rocksdb_flushoptions_destroy(how);
+		rocksdb.flush_cf(r->db, how, r->families[ROCKS_TICK], &why);
+	rocksdb.flushoptions_destroy(how);
 	if (why && rocks__error(r, why, "flush", ROCKS_META, (struct slice){0}) == ERR_CORRUPT)
 		return ERR_CORRUPT;
 	return ERR_IO;
@@ -280,8 +278,8 @@ static uint64_t weight(rocksdb_writebatch_t *writes)
 {
 	size_t size;
 
-	rocksdb_writebatch_data(writes, &size);
-	return size + (uint64_t)rocksdb_writebatch_count(writes) * RECORD_OVERHEAD;
+	rocksdb.writebatch_data(writes, &size);
+	return size + (uint64_t)rocksdb.writebatch_count(writes) * RECORD_OVERHEAD;
 }
 
 static bool write_if_it_fits(struct rocks *r, rocksdb_writebatch_t *writes, uint64_t bytes)
@@ -367,7 +365,7 @@ void rocks__compact(struct rocks *r, unsigned family, struct slice first, struct
 	number = r->flushes;
 	atomic_store(&r->compacting, number);
 	pthread_mutex_unlock(&r->flush_lock);
-	rocksdb_compact_range_cf_opt(r->db, r->families[family], r->compact_all,
+	rocksdb.compact_range_cf_opt(r->db, r->families[family], r->compact_all,
 				     (const char *)first.p, first.len, (const char *)end,
 				     sizeof(end));
 	(void)atomic_compare_exchange_strong(&r->compacting, &number, 0);
@@ -396,9 +394,9 @@ uint64_t rocks__stored_bytes(struct engine_group *base, struct engine_pos from,
 	CHECK(to.table == from.table || (to.table == from.table + 1 && to.key.len == 0));
 	if (to.table != from.table)
 		CHECK(rocks__prefix_end(hi));
-	rocksdb_approximate_sizes_cf(r->db, r->families[ROCKS_TABLE(from.table)], 1, &start, &a.len,
+	rocksdb.approximate_sizes_cf(r->db, r->families[ROCKS_TABLE(from.table)], 1, &start, &a.len,
 				     &end, &b.len, &size, &text);
-	rocksdb_free(text); /* takes NULL; without figures it is counted */
+	rocksdb.free(text); /* takes NULL; without figures it is counted */
 	return size;
 }
 
@@ -406,7 +404,7 @@ uint64_t rocks__property(struct rocks *r, unsigned family, const char *name)
 {
 	uint64_t n = 0;
 
-	if (rocksdb_property_int_cf(r->db, r->families[family], name, &n) != 0)
+	if (rocksdb.property_int_cf(r->db, r->families[family], name, &n) != 0)
 		return 0;
 	return n;
 }

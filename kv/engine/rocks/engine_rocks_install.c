@@ -1,8 +1,6 @@
 /* A second state of a group beside the live one: keys of another generation. The group's record in
  * ROCKS_META says which one lives; one write swaps them. Only a whole generation is deleted by
  * range, and its number is never used again: scans ignore range deletes. */
-#include <rocksdb/c.h>
-
 #include "base/check.h"
 #include "base/err.h"
 #include "base/logger.h"
@@ -39,15 +37,15 @@ static int used_get(struct rocks *r, uint32_t group, uint32_t *out)
 /* A flush that has any later write has this one, too. */
 static void used_put(struct rocks *r, uint32_t group, uint32_t generation)
 {
-	rocksdb_writebatch_t *w = rocksdb_writebatch_create();
+	rocksdb_writebatch_t *w = rocksdb.writebatch_create();
 	uint8_t key[KEY_MAX], value[4];
 	struct slice k = meta_key(key, KEY_USED, group);
 
 	le32_put(value, generation);
-	rocksdb_writebatch_put_cf(w, r->families[ROCKS_META], (const char *)k.p, k.len,
+	rocksdb.writebatch_put_cf(w, r->families[ROCKS_META], (const char *)k.p, k.len,
 				  (const char *)value, sizeof(value));
 	rocks__write(r, w);
-	rocksdb_writebatch_destroy(w);
+	rocksdb.writebatch_destroy(w);
 }
 
 /* All keys with this prefix, in one family. */
@@ -58,7 +56,7 @@ static void remove_prefix(struct rocks *r, rocksdb_writebatch_t *writes, unsigne
 
 	memcpy(end, prefix, sizeof(end));
 	CHECK(rocks__prefix_end(end));
-	rocksdb_writebatch_delete_range_cf(writes, r->families[family], (const char *)prefix,
+	rocksdb.writebatch_delete_range_cf(writes, r->families[family], (const char *)prefix,
 					   ROCKS_PREFIX, (const char *)end, sizeof(end));
 }
 
@@ -84,10 +82,10 @@ static void reclaim(struct rocks *r, uint32_t group, uint32_t generation)
 	for (unsigned t = 0; t < TABLE_COUNT; t++) {
 		char *text = NULL;
 
-		rocksdb_suggest_compact_range_cf(r->db, r->families[ROCKS_TABLE(t)],
+		rocksdb.suggest_compact_range_cf(r->db, r->families[ROCKS_TABLE(t)],
 						 (const char *)from, ROCKS_PREFIX,
 						 (const char *)to, sizeof(to), &text);
-		rocksdb_free(text);
+		rocksdb.free(text);
 	}
 	rocks__room_changed(r);
 }
@@ -103,11 +101,11 @@ static void write_removal(struct rocks *r, rocksdb_writebatch_t *writes)
 /* Of a generation that no record names. */
 static void drop_generation(struct rocks *r, uint32_t group, uint32_t generation)
 {
-	rocksdb_writebatch_t *w = rocksdb_writebatch_create();
+	rocksdb_writebatch_t *w = rocksdb.writebatch_create();
 
 	remove_generation(r, w, group, generation);
 	write_removal(r, w);
-	rocksdb_writebatch_destroy(w);
+	rocksdb.writebatch_destroy(w);
 	if (rocks__flush(&r->base) == 0)
 		reclaim(r, group, generation);
 }
@@ -125,7 +123,7 @@ static void remove_patch(struct rocks_group *g, rocksdb_writebatch_t *writes)
 	uint8_t key[KEY_MAX];
 	struct slice k = meta_key(key, KEY_DECIDED, g->base.id);
 
-	rocksdb_writebatch_delete_cf(writes, r->families[ROCKS_META], (const char *)k.p, k.len);
+	rocksdb.writebatch_delete_cf(writes, r->families[ROCKS_META], (const char *)k.p, k.len);
 	remove_generation(r, writes, g->base.id, g->decided);
 	atomic_fetch_add(&r->room.deleted, ENGINE_ROOM_DELETED);
 	g->spent = g->decided;
@@ -149,7 +147,7 @@ void rocks__decision_write(struct rocks_group *g, rocksdb_writebatch_t *writes)
 	buf_add(&value, generation, sizeof(generation));
 	buf_add_slice(&value, buf_slice(&g->base.patch.decision));
 	buf_must(&value);
-	rocksdb_writebatch_put_cf(writes, rocks_of(g->base.engine)->families[ROCKS_META],
+	rocksdb.writebatch_put_cf(writes, rocks_of(g->base.engine)->families[ROCKS_META],
 				  (const char *)k.p, k.len, (const char *)value.data, value.len);
 	buf_release(&value);
 }
@@ -233,7 +231,7 @@ void rocks__install_put(struct engine_group *base, struct engine_pos pos, struct
 	uint8_t key[ROCKS_KEY_MAX];
 	struct slice k = rocks__key(key, base->id, g->staged, pos.key);
 
-	rocksdb_writebatch_put_cf(g->writes, r->families[ROCKS_TABLE(pos.table)],
+	rocksdb.writebatch_put_cf(g->writes, r->families[ROCKS_TABLE(pos.table)],
 				  (const char *)k.p, k.len, (const char *)value.p, value.len);
 }
 
@@ -242,7 +240,7 @@ void rocks__install_write(struct engine_group *base)
 	struct rocks_group *g = rocks_group(base);
 	size_t size;
 
-	rocksdb_writebatch_data(g->writes, &size);
+	rocksdb.writebatch_data(g->writes, &size);
 	rocks__write(rocks_of(base->engine), g->writes);
 	atomic_fetch_add(&base->engine->unflushed_bytes, size);
 }
@@ -293,13 +291,13 @@ static bool lives(struct rocks *r, struct slice key)
 
 static bool is_deleted(struct rocks *r, unsigned family, const uint8_t prefix[ROCKS_PREFIX])
 {
-	rocksdb_iterator_t *it = rocksdb_create_iterator_cf(r->db, r->read, r->families[family]);
+	rocksdb_iterator_t *it = rocksdb.create_iterator_cf(r->db, r->read, r->families[family]);
 	bool deleted;
 
-	rocksdb_iter_seek(it, (const char *)prefix, ROCKS_PREFIX);
-	deleted = !rocksdb_iter_valid(it) ||
+	rocksdb.iter_seek(it, (const char *)prefix, ROCKS_PREFIX);
+	deleted = !rocksdb.iter_valid(it) ||
 		  !slice_has_prefix(rocks__iter_key(it), slice_of(prefix, ROCKS_PREFIX));
-	rocksdb_iter_destroy(it);
+	rocksdb.iter_destroy(it);
 	return deleted;
 }
 
@@ -325,12 +323,12 @@ static int remove_leftover(struct rocks *r, unsigned family, const uint8_t prefi
 static int remove_dead(struct rocks *r, unsigned family, struct msg *m)
 {
 	const rocksdb_readoptions_t *how = rocks__is_unpurged(r, family) ? r->read_all : r->read;
-	rocksdb_iterator_t *it = rocksdb_create_iterator_cf(r->db, how, r->families[family]);
+	rocksdb_iterator_t *it = rocksdb.create_iterator_cf(r->db, how, r->families[family]);
 	char *text = NULL;
 	int err = 0;
 
-	rocksdb_iter_seek_to_first(it);
-	while (!err && rocksdb_iter_valid(it)) {
+	rocksdb.iter_seek_to_first(it);
+	while (!err && rocksdb.iter_valid(it)) {
 		uint8_t prefix[ROCKS_PREFIX];
 		struct slice key = rocks__iter_key(it);
 
@@ -342,13 +340,13 @@ static int remove_dead(struct rocks *r, unsigned family, struct msg *m)
 		if (!lives(r, key) && !atomic_load(&r->reserve.open_failed))
 			err = remove_leftover(r, family, prefix, m);
 		CHECK(rocks__prefix_end(prefix));
-		rocksdb_iter_seek(it, (const char *)prefix, sizeof(prefix));
+		rocksdb.iter_seek(it, (const char *)prefix, sizeof(prefix));
 	}
-	rocksdb_iter_get_error(it, &text);
-	rocksdb_iter_destroy(it);
+	rocksdb.iter_get_error(it, &text);
+	rocksdb.iter_destroy(it);
 	if (text && !err)
 		err = msg_set(m, rocks__error_code(text), "engine %s: %s", r->dir, text);
-	rocksdb_free(text);
+	rocksdb.free(text);
 	return err;
 }
 

@@ -1,7 +1,5 @@
 /* Syncs late cells before RocksDB writes a table (cell/README.md, "Late cells"). A sync before
  * engine_flush() would miss later commits, and the flushes that RocksDB begins by itself. */
-#include <rocksdb/c.h>
-
 #include <string.h>
 
 #include "kv/engine/engine_cells.h"

@@ -3,7 +3,6 @@
  * engine_rocks_calls.c: it holds the lock that they take, and must not wait for free space. */
 #include "kv/engine/rocks/engine_rocks_manifest.h"
 
-#include <rocksdb/c.h>
 
 #include <errno.h>
 #include <fcntl.h>

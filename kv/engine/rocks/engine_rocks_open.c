@@ -1,6 +1,4 @@
 /* Opening and closing; groups. */
-#include <rocksdb/c.h>
-
 #include <string.h>
 
 #include "base/check.h"
@@ -22,7 +20,7 @@ static struct rocks_group *group_new(struct rocks *r, uint32_t id, struct rocks_
 	engine__group_init(&r->base, &g->base, id);
 	g->generation = rec.generation;
 	g->staged = rec.generation;
-	g->writes = rocksdb_writebatch_create();
+	g->writes = rocksdb.writebatch_create();
 	g->held = engine_layer_new();
 	CHECK(pthread_mutex_init(&g->held_lock, NULL) == 0);
 	atomic_store(&g->base.applied, rec.applied);
@@ -44,7 +42,7 @@ static void free_groups(struct rocks *r)
 	SLIST_FOREACH_SAFE(g, &r->base.groups, link, next) {
 		struct rocks_group *rg = rocks_group(g);
 
-		rocksdb_writebatch_destroy(rg->writes);
+		rocksdb.writebatch_destroy(rg->writes);
 		engine_layer_unref(rg->held);
 		pthread_mutex_destroy(&rg->held_lock);
 		engine__group_release(g);
@@ -73,23 +71,23 @@ static int load_entry(struct rocks *r, struct slice key, struct slice value, str
 static int load_groups(struct rocks *r, struct msg *m)
 {
 	rocksdb_iterator_t *it =
-		rocksdb_create_iterator_cf(r->db, r->read_all, r->families[ROCKS_META]);
+		rocksdb.create_iterator_cf(r->db, r->read_all, r->families[ROCKS_META]);
 	char *text = NULL;
 	int err = 0;
 
-	for (rocksdb_iter_seek_to_first(it); !err && rocksdb_iter_valid(it);
-	     rocksdb_iter_next(it)) {
+	for (rocksdb.iter_seek_to_first(it); !err && rocksdb.iter_valid(it);
+	     rocksdb.iter_next(it)) {
 		struct slice key, value;
 
-		key.p = (const uint8_t *)rocksdb_iter_key(it, &key.len);
-		value.p = (const uint8_t *)rocksdb_iter_value(it, &value.len);
+		key.p = (const uint8_t *)rocksdb.iter_key(it, &key.len);
+		value.p = (const uint8_t *)rocksdb.iter_value(it, &value.len);
 		err = load_entry(r, key, value, m);
 	}
-	rocksdb_iter_get_error(it, &text);
-	rocksdb_iter_destroy(it);
+	rocksdb.iter_get_error(it, &text);
+	rocksdb.iter_destroy(it);
 	if (text && !err)
 		err = msg_set(m, rocks__error_code(text), "engine %s: %s", r->dir, text);
-	rocksdb_free(text);
+	rocksdb.free(text);
 	return err;
 }
 
@@ -114,14 +112,14 @@ static int read_format(struct rocks *r, uint32_t *version, struct msg *m)
 
 static void write_format(struct rocks *r)
 {
-	rocksdb_writebatch_t *w = rocksdb_writebatch_create();
+	rocksdb_writebatch_t *w = rocksdb.writebatch_create();
 	uint8_t version[4];
 
 	le32_put(version, FORMAT_VERSION);
-	rocksdb_writebatch_put_cf(w, r->families[ROCKS_META], KEY_FORMAT, strlen(KEY_FORMAT),
+	rocksdb.writebatch_put_cf(w, r->families[ROCKS_META], KEY_FORMAT, strlen(KEY_FORMAT),
 				  (const char *)version, sizeof(version));
 	rocks__write(r, w);
-	rocksdb_writebatch_destroy(w);
+	rocksdb.writebatch_destroy(w);
 }
 
 /* A new engine, or one that crashed before its first flush, has no version, and nothing else. It gets
@@ -175,11 +173,11 @@ static void stop_threads(struct rocks *r)
 
 	pthread_mutex_lock(&r->flush_lock); /* RocksDB is about to refuse the collector's writes */
 	if (r->db)
-		rocksdb_cancel_all_background_work(r->db, 0);
+		rocksdb.cancel_all_background_work(r->db, 0);
 	atomic_store(&r->reserve.closing, true);
 	pthread_mutex_unlock(&r->flush_lock);
 	if (r->db)
-		rocksdb_disable_manual_compaction(r->db);
+		rocksdb.disable_manual_compaction(r->db);
 	for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
 		rocks__worker_stop(all[i]);
 	for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
@@ -195,23 +193,23 @@ static void rocks_close(struct engine *e)
 	rocks__disk_tend(r, UINT64_MAX);
 	free_groups(r);
 	if (atomic_load(&r->spare))
-		rocksdb_writebatch_destroy(atomic_load(&r->spare));
+		rocksdb.writebatch_destroy(atomic_load(&r->spare));
 	if (r->db) {
 		(void)rocks__manifest_mend(r->manifest);
 		for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
-			rocksdb_column_family_handle_destroy(r->families[i]);
-		rocksdb_close(r->db);
+			rocksdb.column_family_handle_destroy(r->families[i]);
+		rocksdb.close(r->db);
 	}
 	rocks__manifest_free(r->manifest);
 	if (r->cache) {
-		rocksdb_compactoptions_destroy(r->compact_all);
-		rocksdb_compactoptions_destroy(r->compact);
-		rocksdb_readoptions_destroy(r->read_disk);
-		rocksdb_readoptions_destroy(r->read_sizes);
-		rocksdb_readoptions_destroy(r->read_all);
-		rocksdb_readoptions_destroy(r->read);
-		rocksdb_writeoptions_destroy(r->write);
-		rocksdb_cache_destroy(r->cache);
+		rocksdb.compactoptions_destroy(r->compact_all);
+		rocksdb.compactoptions_destroy(r->compact);
+		rocksdb.readoptions_destroy(r->read_disk);
+		rocksdb.readoptions_destroy(r->read_sizes);
+		rocksdb.readoptions_destroy(r->read_all);
+		rocksdb.readoptions_destroy(r->read);
+		rocksdb.writeoptions_destroy(r->write);
+		rocksdb.cache_destroy(r->cache);
 	}
 	pthread_mutex_destroy(&r->flush_lock);
 	pthread_rwlock_destroy(&r->begin_lock);
@@ -274,9 +272,12 @@ static int started(const struct rocks *r, int err, struct msg *m)
 
 int engine_rocks_open(const struct engine_config *cfg, struct engine **out, struct msg *m)
 {
-	struct rocks *r = mem_must_alloc(sizeof(*r));
-	int err;
+	int err = rocks__library_load(m);
+	struct rocks *r;
 
+	if (err)
+		return err;
+	r = mem_must_alloc(sizeof(*r));
 	engine__init(&r->base, &rocks_ops);
 	CHECK(pthread_mutex_init(&r->flush_lock, NULL) == 0);
 	begin_lock_init(&r->begin_lock);

@@ -1,6 +1,4 @@
 /* How RocksDB is set up, and opened. */
-#include <rocksdb/c.h>
-
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -75,70 +73,70 @@ __attribute__((weak)) uint32_t rocks__crc32c(uint32_t crc, const char *p, size_t
  * space before it is written. The C API has no setters for these. */
 static rocksdb_options_t *options_base(void)
 {
-	rocksdb_options_t *plain = rocksdb_options_create();
-	rocksdb_options_t *o = rocksdb_options_create();
+	rocksdb_options_t *plain = rocksdb.options_create();
+	rocksdb_options_t *o = rocksdb.options_create();
 	char *text = NULL;
 
-	rocksdb_get_options_from_string(plain, "avoid_flush_during_shutdown=true;allow_fallocate=false",
+	rocksdb.get_options_from_string(plain, "avoid_flush_during_shutdown=true;allow_fallocate=false",
 					o, &text);
 	CHECK(text == NULL);
-	rocksdb_options_destroy(plain);
+	rocksdb.options_destroy(plain);
 	return o;
 }
 
 static void set_table_format(rocksdb_options_t *o, rocksdb_cache_t *cache)
 {
-	rocksdb_block_based_table_options_t *t = rocksdb_block_based_options_create();
+	rocksdb_block_based_table_options_t *t = rocksdb.block_based_options_create();
 
-	rocksdb_block_based_options_set_block_cache(t, cache);
-	rocksdb_block_based_options_set_block_size(t, 8 * KIB);
-	rocksdb_block_based_options_set_format_version(t, 5);
-	rocksdb_block_based_options_set_filter_policy(
-		t, rocksdb_filterpolicy_create_bloom_full(BLOOM_BITS));
-	rocksdb_block_based_options_set_whole_key_filtering(t, 1);
+	rocksdb.block_based_options_set_block_cache(t, cache);
+	rocksdb.block_based_options_set_block_size(t, 8 * KIB);
+	rocksdb.block_based_options_set_format_version(t, 5);
+	rocksdb.block_based_options_set_filter_policy(
+		t, rocksdb.filterpolicy_create_bloom_full(BLOOM_BITS));
+	rocksdb.block_based_options_set_whole_key_filtering(t, 1);
 	/* In parts of a block's size: a filter of a whole file is 1 MiB and more, and would be read anew
 	 * for each key that is looked up, once they are not all in memory. */
-	rocksdb_block_based_options_set_index_type(
+	rocksdb.block_based_options_set_index_type(
 		t, rocksdb_block_based_table_index_type_two_level_index_search);
-	rocksdb_block_based_options_set_partition_filters(t, 1);
-	rocksdb_block_based_options_set_metadata_block_size(t, 8 * KIB);
-	rocksdb_block_based_options_set_pin_top_level_index_and_filter(t, 1);
+	rocksdb.block_based_options_set_partition_filters(t, 1);
+	rocksdb.block_based_options_set_metadata_block_size(t, 8 * KIB);
+	rocksdb.block_based_options_set_pin_top_level_index_and_filter(t, 1);
 	/* Counted in the budget; those of the newest files stay in memory. */
-	rocksdb_block_based_options_set_cache_index_and_filter_blocks(t, 1);
-	rocksdb_block_based_options_set_cache_index_and_filter_blocks_with_high_priority(t, 1);
-	rocksdb_block_based_options_set_pin_l0_filter_and_index_blocks_in_cache(t, 1);
-	rocksdb_options_set_block_based_table_factory(o, t);
-	rocksdb_block_based_options_destroy(t);
+	rocksdb.block_based_options_set_cache_index_and_filter_blocks(t, 1);
+	rocksdb.block_based_options_set_cache_index_and_filter_blocks_with_high_priority(t, 1);
+	rocksdb.block_based_options_set_pin_l0_filter_and_index_blocks_in_cache(t, 1);
+	rocksdb.options_set_block_based_table_factory(o, t);
+	rocksdb.block_based_options_destroy(t);
 }
 
 rocksdb_options_t *rocks__options_new(uint64_t write_buffer, rocksdb_cache_t *cache)
 {
 	rocksdb_options_t *o = options_base();
 
-	rocksdb_options_set_create_if_missing(o, 1);
-	rocksdb_options_set_create_missing_column_families(o, 1);
-	rocksdb_options_set_atomic_flush(o, 1);
-	rocksdb_options_set_paranoid_checks(o, 1);
-	rocksdb_options_set_write_buffer_size(o, (size_t)write_buffer);
-	rocksdb_options_set_max_write_buffer_number(o, 4);
-	rocksdb_options_set_arena_block_size(o, ARENA_BLOCK);
-	rocksdb_options_set_max_background_jobs(o, BACKGROUND_JOBS);
-	rocksdb_options_set_max_open_files(o, OPEN_FILES_MAX);
-	rocksdb_options_set_bytes_per_sync(o, MIB);
-	rocksdb_options_set_advise_random_on_open(o, 0); /* the kernel reads ahead in blob files */
-	rocksdb_options_set_compression(o, rocksdb_lz4_compression);
+	rocksdb.options_set_create_if_missing(o, 1);
+	rocksdb.options_set_create_missing_column_families(o, 1);
+	rocksdb.options_set_atomic_flush(o, 1);
+	rocksdb.options_set_paranoid_checks(o, 1);
+	rocksdb.options_set_write_buffer_size(o, (size_t)write_buffer);
+	rocksdb.options_set_max_write_buffer_number(o, 4);
+	rocksdb.options_set_arena_block_size(o, ARENA_BLOCK);
+	rocksdb.options_set_max_background_jobs(o, BACKGROUND_JOBS);
+	rocksdb.options_set_max_open_files(o, OPEN_FILES_MAX);
+	rocksdb.options_set_bytes_per_sync(o, MIB);
+	rocksdb.options_set_advise_random_on_open(o, 0); /* the kernel reads ahead in blob files */
+	rocksdb.options_set_compression(o, rocksdb_lz4_compression);
 	/* Without this list, RocksDB 7.8 may move tables from level 0 into the range of a running manual
 	 * compaction, and then aborts. Its one item counts for all levels. */
-	rocksdb_options_set_compression_per_level(o, (int[]){rocksdb_lz4_compression}, 1);
-	rocksdb_options_set_target_file_size_base(o, TABLE_FILE_SIZE);
-	rocksdb_options_set_max_bytes_for_level_base(o, LEVEL_BASE_SIZE);
-	rocksdb_options_set_level_compaction_dynamic_level_bytes(o, 1);
-	rocksdb_options_set_max_manifest_file_size(o, 16 * MIB);
-	rocksdb_options_set_info_log_level(o, INFO_LOG_WARN);
-	rocksdb_options_set_max_log_file_size(o, 4 * MIB);
-	rocksdb_options_set_keep_log_file_num(o, 2);
-	rocksdb_options_set_stats_dump_period_sec(o, 0);
-	rocksdb_options_set_stats_persist_period_sec(o, 0);
+	rocksdb.options_set_compression_per_level(o, (int[]){rocksdb_lz4_compression}, 1);
+	rocksdb.options_set_target_file_size_base(o, TABLE_FILE_SIZE);
+	rocksdb.options_set_max_bytes_for_level_base(o, LEVEL_BASE_SIZE);
+	rocksdb.options_set_level_compaction_dynamic_level_bytes(o, 1);
+	rocksdb.options_set_max_manifest_file_size(o, 16 * MIB);
+	rocksdb.options_set_info_log_level(o, INFO_LOG_WARN);
+	rocksdb.options_set_max_log_file_size(o, 4 * MIB);
+	rocksdb.options_set_keep_log_file_num(o, 2);
+	rocksdb.options_set_stats_dump_period_sec(o, 0);
+	rocksdb.options_set_stats_persist_period_sec(o, 0);
 	set_table_format(o, cache);
 	return o;
 }
@@ -147,26 +145,26 @@ rocksdb_options_t *rocks__options_new(uint64_t write_buffer, rocksdb_cache_t *ca
  * written. */
 static void set_lookups(rocksdb_options_t *o)
 {
-	rocksdb_options_set_memtable_prefix_bloom_size_ratio(o, 0.013);
-	rocksdb_options_set_memtable_whole_key_filtering(o, 1);
+	rocksdb.options_set_memtable_prefix_bloom_size_ratio(o, 0.013);
+	rocksdb.options_set_memtable_whole_key_filtering(o, 1);
 }
 
 /* Compactions move references, not file data. RocksDB would copy all that they meet in the oldest share
  * of blob files, full of garbage or not: that share is 0 unless engine_rocks_blobs.c empties files. */
 static void set_blobs(rocksdb_options_t *o)
 {
-	rocksdb_options_set_enable_blob_files(o, 1);
-	rocksdb_options_set_min_blob_size(o, ROCKS_BLOB_MIN);
-	rocksdb_options_set_blob_file_size(o, BLOB_FILE_SIZE);
-	rocksdb_options_set_blob_compression_type(o, rocksdb_no_compression);
-	rocksdb_options_set_enable_blob_gc(o, 1);
-	rocksdb_options_set_blob_gc_age_cutoff(o, 0);
-	rocksdb_options_set_blob_gc_force_threshold(o, 1);
+	rocksdb.options_set_enable_blob_files(o, 1);
+	rocksdb.options_set_min_blob_size(o, ROCKS_BLOB_MIN);
+	rocksdb.options_set_blob_file_size(o, BLOB_FILE_SIZE);
+	rocksdb.options_set_blob_compression_type(o, rocksdb_no_compression);
+	rocksdb.options_set_enable_blob_gc(o, 1);
+	rocksdb.options_set_blob_gc_age_cutoff(o, 0);
+	rocksdb.options_set_blob_gc_force_threshold(o, 1);
 }
 
 static rocksdb_options_t *family_options(const rocksdb_options_t *base, unsigned family)
 {
-	rocksdb_options_t *o = rocksdb_options_create_copy((rocksdb_options_t *)base);
+	rocksdb_options_t *o = rocksdb.options_create_copy((rocksdb_options_t *)base);
 
 	if (family == ROCKS_TABLE(TABLE_DATA) || family == ROCKS_TABLE(TABLE_BLOCK) ||
 	    family == ROCKS_TABLE(TABLE_HISTORY))
@@ -185,7 +183,7 @@ bool rocks__set_options(struct rocks *r, unsigned family, unsigned count, const 
 	if (rocks__reserve_offers(r, ROCKS_FOR_MANIFEST) < RESERVED_TO_SET &&
 	    rocks__free_bytes(r) < ROOM_TO_SET)
 		return false;
-	rocksdb_set_options_cf(r->db, r->families[family], (int)count, names, values, &text);
+	rocksdb.set_options_cf(r->db, r->families[family], (int)count, names, values, &text);
 	return !text || rocks__error(r, text, names[0], family, (struct slice){0}) == 0;
 }
 
@@ -242,7 +240,7 @@ static int open_error(struct rocks *r, char *text, struct msg *m)
 		msg_set(m, err, "engine %s: another process has it open", r->dir);
 	else
 		msg_set(m, err, "engine %s: %s", r->dir, text);
-	rocksdb_free(text);
+	rocksdb.free(text);
 	return err;
 }
 
@@ -253,10 +251,10 @@ static int open_families(struct rocks *r, const rocksdb_options_t *base, struct 
 
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
 		options[i] = family_options(base, i);
-	r->db = rocksdb_open_column_families(base, r->dir, (int)ROCKS_FAMILIES, family_names,
+	r->db = rocksdb.open_column_families(base, r->dir, (int)ROCKS_FAMILIES, family_names,
 					     options, r->families, &text);
 	for (unsigned i = 0; i < ROCKS_FAMILIES; i++)
-		rocksdb_options_destroy((rocksdb_options_t *)options[i]);
+		rocksdb.options_destroy((rocksdb_options_t *)options[i]);
 	return text ? open_error(r, text, m) : 0;
 }
 
@@ -264,35 +262,35 @@ static int open_families(struct rocks *r, const rocksdb_options_t *base, struct 
  * whole filters of files of earlier versions: what is larger than a part is never kept. */
 static rocksdb_cache_t *cache_new(size_t size)
 {
-	rocksdb_lru_cache_options_t *o = rocksdb_lru_cache_options_create();
+	rocksdb_lru_cache_options_t *o = rocksdb.lru_cache_options_create();
 	rocksdb_cache_t *c;
 	int bits = 0;
 
 	while (bits < 4 && size >> (bits + 1) >= CACHE_PART_MIN)
 		bits++;
-	rocksdb_lru_cache_options_set_capacity(o, size);
-	rocksdb_lru_cache_options_set_num_shard_bits(o, bits);
-	c = rocksdb_cache_create_lru_opts(o);
-	rocksdb_lru_cache_options_destroy(o);
+	rocksdb.lru_cache_options_set_capacity(o, size);
+	rocksdb.lru_cache_options_set_num_shard_bits(o, bits);
+	c = rocksdb.cache_create_lru_opts(o);
+	rocksdb.lru_cache_options_destroy(o);
 	return c;
 }
 
 static void make_call_options(struct rocks *r)
 {
-	r->write = rocksdb_writeoptions_create();
-	rocksdb_writeoptions_disable_WAL(r->write, 1);
-	r->read = rocksdb_readoptions_create();
-	r->read_all = rocksdb_readoptions_create();
-	rocksdb_readoptions_set_ignore_range_deletions(r->read_all, 1);
-	r->read_sizes = rocksdb_readoptions_create();
-	rocksdb_readoptions_set_verify_checksums(r->read_sizes, 0);
-	r->read_disk = rocksdb_readoptions_create();
-	rocksdb_readoptions_set_read_tier(r->read_disk, READ_TIER_DISK);
-	r->compact = rocksdb_compactoptions_create();
-	rocksdb_compactoptions_set_exclusive_manual_compaction(r->compact, 0);
-	r->compact_all = rocksdb_compactoptions_create();
-	rocksdb_compactoptions_set_exclusive_manual_compaction(r->compact_all, 0);
-	rocksdb_compactoptions_set_bottommost_level_compaction(r->compact_all, FORCE_OPTIMIZED);
+	r->write = rocksdb.writeoptions_create();
+	rocksdb.writeoptions_disable_WAL(r->write, 1);
+	r->read = rocksdb.readoptions_create();
+	r->read_all = rocksdb.readoptions_create();
+	rocksdb.readoptions_set_ignore_range_deletions(r->read_all, 1);
+	r->read_sizes = rocksdb.readoptions_create();
+	rocksdb.readoptions_set_verify_checksums(r->read_sizes, 0);
+	r->read_disk = rocksdb.readoptions_create();
+	rocksdb.readoptions_set_read_tier(r->read_disk, READ_TIER_DISK);
+	r->compact = rocksdb.compactoptions_create();
+	rocksdb.compactoptions_set_exclusive_manual_compaction(r->compact, 0);
+	r->compact_all = rocksdb.compactoptions_create();
+	rocksdb.compactoptions_set_exclusive_manual_compaction(r->compact_all, 0);
+	rocksdb.compactoptions_set_bottommost_level_compaction(r->compact_all, FORCE_OPTIMIZED);
 }
 
 /* The directory, with its name on disk, whoever made it: the log is cut behind what lies in it. */
@@ -357,9 +355,9 @@ int rocks__open_db(struct rocks *r, const struct engine_config *cfg, struct msg 
 		return err;
 	r->manifest = rocks__manifest_new(&r->base, r->dir);
 	base = rocks__options_new(write_buffer(memory), r->cache);
-	rocksdb_options_set_disable_auto_compactions(base, cfg->no_compaction);
+	rocksdb.options_set_disable_auto_compactions(base, cfg->no_compaction);
 	rocks__hooks_await();
 	err = open_families(r, base, m);
-	rocksdb_options_destroy(base);
+	rocksdb.options_destroy(base);
 	return err;
 }

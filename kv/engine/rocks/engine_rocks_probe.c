@@ -1,60 +1,58 @@
 /* Scans depend on the option ignore_range_deletions (engine.md, "Range deletes"), which RocksDB
  * 10.2 has deprecated. A later version may accept it and do nothing. So each process tries it once,
  * on a database in memory. */
-#include <rocksdb/c.h>
-
 #include "base/err.h"
 #include "kv/engine/rocks/engine_rocks.h"
 
 static bool shows_a_key(rocksdb_t *db, const rocksdb_readoptions_t *how)
 {
-	rocksdb_iterator_t *it = rocksdb_create_iterator(db, how);
+	rocksdb_iterator_t *it = rocksdb.create_iterator(db, how);
 	bool shows;
 
-	rocksdb_iter_seek_to_first(it);
-	shows = rocksdb_iter_valid(it);
-	rocksdb_iter_destroy(it);
+	rocksdb.iter_seek_to_first(it);
+	shows = rocksdb.iter_valid(it);
+	rocksdb.iter_destroy(it);
 	return shows;
 }
 
 /* The key lies in a table. The range delete lies first in the memtable, and then in a table. */
 static bool shows_deleted_keys(const struct rocks *r, rocksdb_t *db, char **text)
 {
-	rocksdb_flushoptions_t *flush = rocksdb_flushoptions_create();
-	rocksdb_writebatch_t *range = rocksdb_writebatch_create();
+	rocksdb_flushoptions_t *flush = rocksdb.flushoptions_create();
+	rocksdb_writebatch_t *range = rocksdb.writebatch_create();
 	bool shows;
 
-	rocksdb_put(db, r->write, "b", 1, "", 0, text);
-	rocksdb_flush(db, flush, text);
-	rocksdb_writebatch_delete_range(range, "a", 1, "c", 1);
-	rocksdb_write(db, r->write, range, text);
+	rocksdb.put(db, r->write, "b", 1, "", 0, text);
+	rocksdb.flush(db, flush, text);
+	rocksdb.writebatch_delete_range(range, "a", 1, "c", 1);
+	rocksdb.write(db, r->write, range, text);
 	shows = shows_a_key(db, r->read_all);
-	rocksdb_flush(db, flush, text);
+	rocksdb.flush(db, flush, text);
 	shows = shows && shows_a_key(db, r->read_all) && !shows_a_key(db, r->read);
-	rocksdb_writebatch_destroy(range);
-	rocksdb_flushoptions_destroy(flush);
+	rocksdb.writebatch_destroy(range);
+	rocksdb.flushoptions_destroy(flush);
 	return shows;
 }
 
 static bool option_works(const struct rocks *r, char **text)
 {
-	rocksdb_options_t *o = rocksdb_options_create();
-	rocksdb_env_t *memory = rocksdb_create_mem_env();
+	rocksdb_options_t *o = rocksdb.options_create();
+	rocksdb_env_t *memory = rocksdb.create_mem_env();
 	rocksdb_t *db;
 	bool works;
 
-	rocksdb_options_set_env(o, memory);
-	rocksdb_options_set_create_if_missing(o, 1);
-	rocksdb_options_set_disable_auto_compactions(o, 1);
-	rocksdb_options_set_max_file_opening_threads(o, 1);
-	rocksdb_options_set_stats_dump_period_sec(o, 0);
-	rocksdb_options_set_stats_persist_period_sec(o, 0);
-	db = rocksdb_open(o, "/probe", text);
+	rocksdb.options_set_env(o, memory);
+	rocksdb.options_set_create_if_missing(o, 1);
+	rocksdb.options_set_disable_auto_compactions(o, 1);
+	rocksdb.options_set_max_file_opening_threads(o, 1);
+	rocksdb.options_set_stats_dump_period_sec(o, 0);
+	rocksdb.options_set_stats_persist_period_sec(o, 0);
+	db = rocksdb.open(o, "/probe", text);
 	works = db && shows_deleted_keys(r, db, text);
 	if (db)
-		rocksdb_close(db);
-	rocksdb_options_destroy(o);
-	rocksdb_env_destroy(memory);
+		rocksdb.close(db);
+	rocksdb.options_destroy(o);
+	rocksdb.env_destroy(memory);
 	return works;
 }
 
@@ -66,7 +64,7 @@ int rocks__probe_scans(const struct rocks *r, struct msg *m)
 
 	if (text) {
 		(void)msg_set(m, ERR_IO, "cannot test RocksDB in memory: %s", text);
-		rocksdb_free(text);
+		rocksdb.free(text);
 		return ERR_IO;
 	}
 	if (!works)

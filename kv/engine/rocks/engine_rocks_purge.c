@@ -3,8 +3,6 @@
  * Up to version 0.4.0, the engine reused the numbers of generations. So a living generation may
  * have keys that only a range delete hides. A family is *unpurged* from any write of such a program
  * until its tables hold no range delete. */
-#include <rocksdb/c.h>
-
 #include <string.h>
 
 #include "base/err.h"
@@ -39,7 +37,7 @@ void rocks__purge_save(struct rocks *r, rocksdb_writebatch_t *writes)
 
 	le64_put(value, r->flushes);
 	le32_put(value + 8, atomic_load(&r->purge.families));
-	rocksdb_writebatch_put_cf(writes, r->families[ROCKS_META], KEY_UNPURGED,
+	rocksdb.writebatch_put_cf(writes, r->families[ROCKS_META], KEY_UNPURGED,
 				  strlen(KEY_UNPURGED), (const char *)value, sizeof(value));
 }
 
@@ -51,11 +49,11 @@ bool rocks__is_unpurged(struct rocks *r, unsigned family)
 /* A compaction reports no error, so only the tables can tell that it has worked. */
 static bool may_have_range_deletes(struct rocks *r, unsigned family)
 {
-	char *text = rocksdb_property_value_cf(r->db, r->families[family],
+	char *text = rocksdb.property_value_cf(r->db, r->families[family],
 					       "rocksdb.aggregated-table-properties");
 	bool may = !text || !strstr(text, "# range deletions=0;");
 
-	rocksdb_free(text);
+	rocksdb.free(text);
 	return may;
 }
 

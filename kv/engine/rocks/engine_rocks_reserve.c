@@ -1,8 +1,6 @@
 /* The reserve: a file of allocated blocks beside the database. RocksDB does not recover reliably from
  * ENOSPC, so it never sees that error: a call that finds no space shortens the reserve and tries again.
  * When the call has had its part of the reserve, it waits. docs/internals/engine.md, "A full disk". */
-#include <rocksdb/c.h>
-
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>

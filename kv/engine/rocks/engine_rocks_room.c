@@ -9,8 +9,6 @@
  * - the collector thread moves live data out of blob files that are partly dead.
  *
  * Only a close waits for these threads. */
-#include <rocksdb/c.h>
-
 #include "base/env.h"
 #include "kv/engine/rocks/engine_rocks.h"
 #include "kv/engine/rocks/engine_rocks_tombstones.h"
@@ -50,12 +48,12 @@ void rocks__options_room(rocksdb_options_t *o, unsigned family)
 	if (rocks__holds_user_data(family)) {
 		if (grows_with_the_store(family))
 			return;
-		rocksdb_options_add_compact_on_deletion_collector_factory(o, AMONG,
+		rocksdb.options_add_compact_on_deletion_collector_factory(o, AMONG,
 									  ROCKS_TOMBSTONES_MIN);
 		return;
 	}
-	rocksdb_options_set_level0_slowdown_writes_trigger(o, TABLES_NO_STALL);
-	rocksdb_options_set_level0_stop_writes_trigger(o, TABLES_NO_STALL);
+	rocksdb.options_set_level0_slowdown_writes_trigger(o, TABLES_NO_STALL);
+	rocksdb.options_set_level0_stop_writes_trigger(o, TABLES_NO_STALL);
 }
 
 /* ---- the keeper ---- */

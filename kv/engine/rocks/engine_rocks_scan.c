@@ -3,8 +3,6 @@
  * An iterator of RocksDB 7.8 that honours range deletes can lose a read error, and then leaves out
  * the rest of a level. So each scan walks an iterator that ignores them. In an unpurged family, it
  * asks a second iterator which of those keys are deleted. */
-#include <rocksdb/c.h>
-
 #include "base/check.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -36,13 +34,13 @@ static void set_upper(struct rocks_source *s)
 	if (key.len == 0)
 		CHECK(rocks__prefix_end(s->upper));
 	s->upper_len = upper.len;
-	rocksdb_readoptions_set_iterate_upper_bound(s->how, (const char *)upper.p, upper.len);
+	rocksdb.readoptions_set_iterate_upper_bound(s->how, (const char *)upper.p, upper.len);
 }
 
 static void iterator_free(rocksdb_iterator_t **it)
 {
 	if (*it)
-		rocksdb_iter_destroy(*it);
+		rocksdb.iter_destroy(*it);
 	*it = NULL;
 }
 
@@ -55,11 +53,11 @@ static rocksdb_iterator_t *iterator_new(struct rocks_source *s, unsigned table)
 
 	iterator_free(&s->undeleted[table]);
 	if (s->generation > ROCKS_FIRST_GENERATION && rocks__is_unpurged(r, ROCKS_TABLE(table))) {
-		rocksdb_readoptions_set_ignore_range_deletions(s->how, 0);
-		s->undeleted[table] = rocksdb_create_iterator_cf(r->db, s->how, family);
+		rocksdb.readoptions_set_ignore_range_deletions(s->how, 0);
+		s->undeleted[table] = rocksdb.create_iterator_cf(r->db, s->how, family);
 	}
-	rocksdb_readoptions_set_ignore_range_deletions(s->how, 1);
-	return rocksdb_create_iterator_cf(r->db, s->how, family);
+	rocksdb.readoptions_set_ignore_range_deletions(s->how, 1);
+	return rocksdb.create_iterator_cf(r->db, s->how, family);
 }
 
 static void open_table(struct rocks_source *s, struct slice from)
@@ -72,7 +70,7 @@ static void open_table(struct rocks_source *s, struct slice from)
 	set_upper(s);
 	s->it = s->ahead[s->table] ? s->ahead[s->table] : iterator_new(s, s->table);
 	s->ahead[s->table] = NULL;
-	rocksdb_iter_seek(s->it, (const char *)start.p, start.len);
+	rocksdb.iter_seek(s->it, (const char *)start.p, start.len);
 }
 
 static bool has_table(const struct rocks_source *s)
@@ -87,9 +85,9 @@ static bool has_ended(struct rocks_source *s, rocksdb_iterator_t *it)
 
 	if (rocks__thread_was_refused()) /* the iterator may not say so */
 		s->base.err = ERR_BUSY;
-	if (s->base.err || rocksdb_iter_valid(it))
+	if (s->base.err || rocksdb.iter_valid(it))
 		return false;
-	rocksdb_iter_get_error(it, &text);
+	rocksdb.iter_get_error(it, &text);
 	if (text)
 		s->base.err = rocks__error(s->rocks, text, "scan", ROCKS_TABLE(s->table),
 					   slice_of(s->upper, s->upper_len));
@@ -103,18 +101,18 @@ static void skip_deleted(struct rocks_source *s, rocksdb_iterator_t *undeleted)
 	unsigned failed = rocks__thread_failed_reads();
 	bool all;
 
-	rocksdb_iter_seek(undeleted, (const char *)key.p, key.len);
+	rocksdb.iter_seek(undeleted, (const char *)key.p, key.len);
 	all = has_ended(s, undeleted);
 	if (!s->base.err && rocks__thread_failed_reads() != failed) /* the next try may work */
 		s->base.err = ERR_CORRUPT;
-	while (!s->base.err && rocksdb_iter_valid(s->it) &&
+	while (!s->base.err && rocksdb.iter_valid(s->it) &&
 	       (all || slice_cmp(rocks__iter_key(s->it), rocks__iter_key(undeleted)) < 0))
-		rocksdb_iter_next(s->it);
+		rocksdb.iter_next(s->it);
 }
 
 static bool table_done(struct rocks_source *s)
 {
-	if (s->undeleted[s->table] && rocksdb_iter_valid(s->it))
+	if (s->undeleted[s->table] && rocksdb.iter_valid(s->it))
 		skip_deleted(s, s->undeleted[s->table]);
 	return has_ended(s, s->it);
 }
@@ -127,11 +125,11 @@ static void show(struct rocks_source *s)
 	s->base.valid = !s->base.err && s->it;
 	if (!s->base.valid)
 		return;
-	p = rocksdb_iter_key(s->it, &len);
+	p = rocksdb.iter_key(s->it, &len);
 	CHECK(len >= ROCKS_PREFIX);
 	s->base.pos.table = s->table;
 	s->base.pos.key = slice_of(p + ROCKS_PREFIX, len - ROCKS_PREFIX);
-	p = rocksdb_iter_value(s->it, &len);
+	p = rocksdb.iter_value(s->it, &len);
 	s->base.value = slice_of(p, len);
 }
 
@@ -152,7 +150,7 @@ static void source_next(struct engine_source *base)
 {
 	struct rocks_source *s = container_of(base, struct rocks_source, base);
 
-	rocksdb_iter_next(s->it);
+	rocksdb.iter_next(s->it);
 	settle(s);
 }
 
@@ -163,7 +161,7 @@ static void source_seek(struct engine_source *base, struct engine_pos from)
 	if (s->it && s->brief)
 		s->ahead[s->table] = s->it;
 	else if (s->it)
-		rocksdb_iter_destroy(s->it);
+		rocksdb.iter_destroy(s->it);
 	s->it = NULL;
 	s->base.err = 0;
 	s->table = from.table;
@@ -181,7 +179,7 @@ static void source_free(struct engine_source *base)
 		iterator_free(&s->ahead[i]);
 		iterator_free(&s->undeleted[i]);
 	}
-	rocksdb_readoptions_destroy(s->how);
+	rocksdb.readoptions_destroy(s->how);
 	mem_free(s);
 }
 
@@ -197,11 +195,11 @@ struct engine_source *rocks__source_new(struct rocks *r, uint32_t group, uint32_
 	s->group = group;
 	s->generation = generation;
 	s->to = to;
-	s->how = rocksdb_readoptions_create();
-	rocksdb_readoptions_set_background_purge_on_iterator_cleanup(s->how, !r->is_copy);
+	s->how = rocksdb.readoptions_create();
+	rocksdb.readoptions_set_background_purge_on_iterator_cleanup(s->how, !r->is_copy);
 	if (snapshot)
-		rocksdb_readoptions_set_snapshot(s->how, snapshot);
-	rocksdb_readoptions_set_fill_cache(s->how, fills_cache);
+		rocksdb.readoptions_set_snapshot(s->how, snapshot);
+	rocksdb.readoptions_set_fill_cache(s->how, fills_cache);
 	return &s->base;
 }
 
@@ -246,7 +244,7 @@ static void size_seek(struct engine_source *base, struct engine_pos from)
 
 	do {
 		s->reads = *turn++;
-		rocksdb_readoptions_set_verify_checksums(s->how, s->reads != ROCKS_READS_NONE);
+		rocksdb.readoptions_set_verify_checksums(s->how, s->reads != ROCKS_READS_NONE);
 		rocks__thread_reads(s->reads);
 		source_seek(base, from);
 	} while (base->err == ERR_BUSY);
@@ -301,18 +299,18 @@ int rocks__view_new(struct engine_group *g, struct engine_view **out)
 {
 	struct rocks *r = rocks_of(g->engine);
 	struct rocks_record rec = {0}; /* a group without state: no generation is 0 */
-	rocksdb_readoptions_t *how = rocksdb_readoptions_create();
+	rocksdb_readoptions_t *how = rocksdb.readoptions_create();
 	const rocksdb_snapshot_t *snapshot;
 	struct rocks_view *v;
 	int err;
 
 	rocks__write_held(g);
-	snapshot = rocksdb_create_snapshot(r->db);
-	rocksdb_readoptions_set_snapshot(how, snapshot);
+	snapshot = rocksdb.create_snapshot(r->db);
+	rocksdb.readoptions_set_snapshot(how, snapshot);
 	err = rocks__record_get(r, how, g->id, &rec);
-	rocksdb_readoptions_destroy(how);
+	rocksdb.readoptions_destroy(how);
 	if (err && err != ERR_NOT_FOUND) {
-		rocksdb_release_snapshot(r->db, snapshot);
+		rocksdb.release_snapshot(r->db, snapshot);
 		return err;
 	}
 	v = mem_must_alloc(sizeof(*v));
@@ -352,22 +350,22 @@ void rocks__view_sizes(struct engine_view *v)
 {
 	struct rocks_source *s = container_of(v->source, struct rocks_source, base);
 
-	rocksdb_readoptions_set_fill_cache(s->how, 1);
+	rocksdb.readoptions_set_fill_cache(s->how, 1);
 	s->base.ops = &size_ops;
 }
 
 int rocks__view_get(struct engine_view *base, struct engine_pos pos, struct buf *out)
 {
 	struct rocks_view *v = container_of(base, struct rocks_view, base);
-	rocksdb_readoptions_t *how = rocksdb_readoptions_create();
+	rocksdb_readoptions_t *how = rocksdb.readoptions_create();
 	uint8_t key[ROCKS_KEY_MAX];
 	int err;
 
 	CHECK(v->snapshot);
-	rocksdb_readoptions_set_snapshot(how, v->snapshot);
+	rocksdb.readoptions_set_snapshot(how, v->snapshot);
 	err = rocks__read(v->rocks, how, ROCKS_TABLE(pos.table),
 			  rocks__key(key, v->group, v->generation, pos.key), out);
-	rocksdb_readoptions_destroy(how);
+	rocksdb.readoptions_destroy(how);
 	return err;
 }
 
@@ -377,6 +375,6 @@ void rocks__view_free(struct engine_view *base)
 
 	base->source->ops->free(base->source);
 	if (v->snapshot)
-		rocksdb_release_snapshot(v->rocks->db, v->snapshot);
+		rocksdb.release_snapshot(v->rocks->db, v->snapshot);
 	mem_free(v);
 }

@@ -1,6 +1,4 @@
 /* The figures of engine_space(). */
-#include <rocksdb/c.h>
-
 #include <sys/statvfs.h>
 
 #include "kv/engine/rocks/engine_rocks.h"

@@ -3,7 +3,6 @@
  * database. So the keeper marks the tables of families that grow with the store. */
 #include "kv/engine/rocks/engine_rocks_tombstones.h"
 
-#include <rocksdb/c.h>
 
 #include <string.h>
 
@@ -16,7 +15,7 @@
 
 static bool is_of(const rocksdb_livefiles_t *tables, int i, unsigned family)
 {
-	const char *name = rocksdb_livefiles_column_family_name(tables, i);
+	const char *name = rocksdb.livefiles_column_family_name(tables, i);
 
 	return strcmp(name, rocks__family_name(family)) == 0;
 }
@@ -25,38 +24,38 @@ static bool is_of(const rocksdb_livefiles_t *tables, int i, unsigned family)
 static void mark(struct rocks *r, unsigned family, const rocksdb_livefiles_t *tables, int i)
 {
 	size_t first_len, last_len;
-	const char *first = rocksdb_livefiles_smallestkey(tables, i, &first_len);
-	const char *last = rocksdb_livefiles_largestkey(tables, i, &last_len);
+	const char *first = rocksdb.livefiles_smallestkey(tables, i, &first_len);
+	const char *last = rocksdb.livefiles_largestkey(tables, i, &last_len);
 	char *text = NULL;
 
-	rocksdb_suggest_compact_range_cf(r->db, r->families[family], first, first_len, last,
+	rocksdb.suggest_compact_range_cf(r->db, r->families[family], first, first_len, last,
 					 last_len, &text);
-	rocksdb_free(text);
+	rocksdb.free(text);
 }
 
 /* Tombstones on the last level do not count: RocksDB drops them when no snapshot needs them. */
 static void survey(struct rocks *r, unsigned family, struct rocks_tombstones *t, bool marks)
 {
-	const rocksdb_livefiles_t *tables = rocksdb_livefiles(r->db);
-	int n = rocksdb_livefiles_count(tables);
+	const rocksdb_livefiles_t *tables = rocksdb.livefiles(r->db);
+	int n = rocksdb.livefiles_count(tables);
 
 	t->count = 0;
 	t->last_level = 0;
 	t->marked = marks;
 	for (int i = 0; i < n; i++)
-		if (is_of(tables, i, family) && rocksdb_livefiles_level(tables, i) > t->last_level)
-			t->last_level = rocksdb_livefiles_level(tables, i);
+		if (is_of(tables, i, family) && rocksdb.livefiles_level(tables, i) > t->last_level)
+			t->last_level = rocksdb.livefiles_level(tables, i);
 	for (int i = 0; i < n; i++) {
-		uint64_t count = rocksdb_livefiles_deletions(tables, i);
+		uint64_t count = rocksdb.livefiles_deletions(tables, i);
 
 		if (count < ROCKS_TOMBSTONES_MIN || !is_of(tables, i, family) ||
-		    (t->last_level > 0 && rocksdb_livefiles_level(tables, i) == t->last_level))
+		    (t->last_level > 0 && rocksdb.livefiles_level(tables, i) == t->last_level))
 			continue;
 		t->count += count;
 		if (marks)
 			mark(r, family, tables, i);
 	}
-	rocksdb_livefiles_destroy(tables);
+	rocksdb.livefiles_destroy(tables);
 }
 
 static bool is_worth_it(struct rocks *r, unsigned family, uint64_t tombstones, uint64_t waited_ns)

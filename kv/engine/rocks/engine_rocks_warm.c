@@ -1,7 +1,5 @@
 /* Lookups that only warm the caches. They go to RocksDB directly: they touch no batch, take no
  * snapshot, and neither log an error nor count it as damage. */
-#include <rocksdb/c.h>
-
 #include "base/check.h"
 #include "kv/engine/rocks/engine_rocks.h"
 
@@ -30,44 +28,44 @@ static void warm_key(struct engine_warmer *w, const struct engine_lookup *l, str
 	char *text = NULL;
 
 	enter(w, l);
-	found = rocksdb_get_pinned_cf(r->db, r->read, r->families[ROCKS_TABLE(l->table)],
+	found = rocksdb.get_pinned_cf(r->db, r->read, r->families[ROCKS_TABLE(l->table)],
 				      (const char *)key.p, key.len, &text);
 	if (leave(w) && found) {
-		value.p = (const uint8_t *)rocksdb_pinnableslice_value(found, &value.len);
+		value.p = (const uint8_t *)rocksdb.pinnableslice_value(found, &value.len);
 		(void)l->visit(l->ctx, l->key, value);
 	}
 	if (found)
-		rocksdb_pinnableslice_destroy(found);
-	rocksdb_free(text);
+		rocksdb.pinnableslice_destroy(found);
+	rocksdb.free(text);
 }
 
 static void warm_range(struct engine_warmer *w, const struct engine_lookup *l, struct slice from)
 {
 	struct rocks *r = rocks_of(w->group->engine);
-	rocksdb_readoptions_t *how = rocksdb_readoptions_create();
+	rocksdb_readoptions_t *how = rocksdb.readoptions_create();
 	uint8_t upper[ROCKS_KEY_MAX];
 	struct slice to = rocks__key(upper, w->group->id, w->generation, l->to);
 	rocksdb_iterator_t *it;
 
-	rocksdb_readoptions_set_iterate_upper_bound(how, (const char *)to.p, to.len);
-	rocksdb_readoptions_set_ignore_range_deletions(how, 1);
-	rocksdb_readoptions_set_background_purge_on_iterator_cleanup(how, 1);
+	rocksdb.readoptions_set_iterate_upper_bound(how, (const char *)to.p, to.len);
+	rocksdb.readoptions_set_ignore_range_deletions(how, 1);
+	rocksdb.readoptions_set_background_purge_on_iterator_cleanup(how, 1);
 	enter(w, l);
-	it = rocksdb_create_iterator_cf(r->db, how, r->families[ROCKS_TABLE(l->table)]);
-	rocksdb_iter_seek(it, (const char *)from.p, from.len);
-	while (leave(w) && rocksdb_iter_valid(it)) {
+	it = rocksdb.create_iterator_cf(r->db, how, r->families[ROCKS_TABLE(l->table)]);
+	rocksdb.iter_seek(it, (const char *)from.p, from.len);
+	while (leave(w) && rocksdb.iter_valid(it)) {
 		struct slice key = rocks__iter_key(it), value;
 
 		CHECK(key.len >= ROCKS_PREFIX);
 		key = slice_of(key.p + ROCKS_PREFIX, key.len - ROCKS_PREFIX);
-		value.p = (const uint8_t *)rocksdb_iter_value(it, &value.len);
+		value.p = (const uint8_t *)rocksdb.iter_value(it, &value.len);
 		if (!l->visit(l->ctx, key, value) || w->missed)
 			break;
 		enter(w, l);
-		rocksdb_iter_next(it);
+		rocksdb.iter_next(it);
 	}
-	rocksdb_iter_destroy(it);
-	rocksdb_readoptions_destroy(how);
+	rocksdb.iter_destroy(it);
+	rocksdb.readoptions_destroy(how);
 }
 
 void rocks__warm(struct engine_warmer *w, const struct engine_lookup *l)

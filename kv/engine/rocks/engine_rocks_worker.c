@@ -1,6 +1,4 @@
 /* The engine's own threads. */
-#include <rocksdb/c.h>
-
 #include <time.h>
 
 #include "base/check.h"

@@ -101,7 +101,7 @@ static void flush_into_a_gap(rocksdb_column_family_handle_t *family,
 static void a_flush_beside_a_manual_compaction(void)
 {
 	rocksdb_cache_t *cache = rocksdb_cache_create_lru(1 << 20);
-	rocksdb_options_t *o = rocks__options_new(1 << 20, cache);
+	rocksdb_options_t *o = rocks__library_load(NULL) ? NULL : rocks__options_new(1 << 20, cache);
 	rocksdb_compactionfilter_t *filter =
 		rocksdb_compactionfilter_create(NULL, filter_free, hold_first_key, filter_name);
 	rocksdb_column_family_handle_t *family, *later;

@@ -249,10 +249,13 @@ test-confined-quick: all helpers ## Run some cases of each of these suites and m
 lint: ## Check layering, sizes, names, purity, READMEs, this list and shell scripts
 	@BUILD=$(BUILD) JOBS=$(JOBS) tests/lint/run.sh
 
-.PHONY: lint-c lint-clang lint-record
+.PHONY: lint-c lint-scripts lint-clang lint-record
 ANALYSE = BUILD=$(BUILD) JOBS=$(JOBS) tests/lint/analyse.sh
 lint-c: ## cppcheck and clang-tidy over the C files that are younger than these checks (FILES="...": these)
 	@$(ANALYSE) $(if $(filter command line,$(origin FILES)),$(FILES))
+
+lint-scripts: ## ruff, mypy and ESLint over the Python and JavaScript of libpaxfs and its tests
+	@BUILD=$(BUILD) tests/lint/scripts.sh
 
 lint-record: export override LINT_FILES :=
 lint-record: lint lint-c ## Analyse all files, and list them in tests/lint/analysed.list as no longer new
@@ -343,6 +346,8 @@ SYSTEMD := $(wildcard packaging/init/*.service packaging/init/*.target packaging
 LOGROTATE := $(wildcard packaging/init/paxfs.logrotate)
 LIBDIR ?= $(PREFIX)/lib
 RPATH := -Wl,-rpath,$${libdir}
+PYTHON_FILE := $(PREFIX)/lib/python3/dist-packages/paxfs.py
+NODE_FILE := $(PREFIX)/share/nodejs/paxfs.mjs
 EXAMPLES := $(PREFIX)/share/doc/libpaxfs-dev/examples
 FUNCTION_PAGES = $(shell sed -n 's/^\t\(paxfs_.*\);/\1.3/p' libpaxfs/libpaxfs.map)
 LDCONFIG = $(if $(DESTDIR),,$(if $(SYSTEM_WIDE),/sbin/ldconfig))
@@ -377,6 +382,8 @@ install: all ## Install under PREFIX=/usr/local (DESTDIR=dir to stage; LIBDIR=di
 	for page in $(FUNCTION_PAGES); do echo '.so man3/libpaxfs.3' | \
 		install -m 644 /dev/stdin $(DESTDIR)$(MAN)/man3/$$page || exit; done
 	install -D -m 644 libpaxfs/bank_main.c $(DESTDIR)$(EXAMPLES)/bank.c
+	install -D -m 644 libpaxfs/paxfs.py $(DESTDIR)$(PYTHON_FILE)
+	install -D -m 644 libpaxfs/paxfs.mjs $(DESTDIR)$(NODE_FILE)
 	$(LDCONFIG)
 	install -D -m 644 packaging/init/paxfs.sysusers $(DESTDIR)$(SYSUSERS)
 	if [ "$(DESTDIR)$(SBIN)" = /sbin ] && command -v systemd-sysusers; then systemd-sysusers $(SYSUSERS); fi
@@ -388,6 +395,7 @@ uninstall: ## Remove what install and install-csi put there
 	rm -f $(addprefix $(DESTDIR)$(MAN)/man?/,$(MAN_PAGES) $(FUNCTION_PAGES) mount.fuse.paxfs.8 umount.fuse.paxfs.8)
 	rm -f $(addprefix $(DESTDIR)$(LIBDIR)/,$(SONAME) libpaxfs.so pkgconfig/paxfs.pc) \
 		$(DESTDIR)$(PREFIX)/include/paxfs.h $(DESTDIR)$(EXAMPLES)/bank.c
+	rm -f $(DESTDIR)$(PYTHON_FILE) $(DESTDIR)$(dir $(PYTHON_FILE))__pycache__/paxfs.*.pyc $(DESTDIR)$(NODE_FILE)
 	$(LDCONFIG)
 	rm -f $(DESTDIR)$(BASH_COMPLETIONS)/paxfs $(DESTDIR)$(SYSUSERS) $(DESTDIR)$(GENERATOR) $(DESTDIR)$(NEEDRESTART)
 	rm -f $(addprefix $(DESTDIR)$(UNITS)/,$(notdir $(SYSTEMD))) $(DESTDIR)$(ETC)/logrotate.d/paxfs

@@ -7,6 +7,7 @@
 #include "base/slice.h"
 
 #define KEY_KIND_AT 10u
+#define KEY_NAME_HEAD 19u /* bytes of a dentry's key before the name: they end with its hash */
 
 #define FS_KIND_BLOCK	'B' /* lives in the engine's block table */
 #define FS_KIND_DENTRY	'D' /* its value begins with the number of an inode */
@@ -34,7 +35,9 @@ enum fs_reap_what { FS_REAP_INODE = 1, FS_REAP_DATA = 2, FS_REAP_STAGED = 3 };
 #define FS_INODE_SIZE	      128u /* a symlink's target follows */
 #define FS_INODE_ORPHAN_AT    1u   /* behind the record's version */
 #define FS_INODE_TYPE_AT      6u
+#define FS_INODE_MTIME_AT     48u  /* readers change no later field */
 #define FS_INODE_DATA_ID_AT   72u
+#define FS_INODE_PERM_VERSION_AT 88u
 #define FS_INODE_PARENT_AT    96u
 #define FS_INODE_NAME_HASH_AT 104u
 

@@ -11,13 +11,15 @@
 #define FRAMES_MAX    ((1u << TRACE_FRAME_BITS) - 2)
 #define LEADERLESS_NS (5 * NS_PER_S) /* a client has tried the silent members by then */
 
-/* A claim travels as a transaction lock without a group, as 0.7.0 sends and expects it. */
+/* A claim travels as a transaction lock without a group, as 0.7.0 sends and expects it. A reservation
+ * travels as one without a node. */
 void trace_wait_encode(struct buf *out, const struct trace_wait *w)
 {
 	bool is_claim = w->place.where == TRACE_CLAIM;
+	bool is_reservation = w->place.where == TRACE_RESERVATION;
 
-	enc_u64(out, is_claim ? TRACE_TRANSACTION_LOCK : w->place.where);
-	enc_u64(out, w->place.node);
+	enc_u64(out, is_claim || is_reservation ? TRACE_TRANSACTION_LOCK : w->place.where);
+	enc_u64(out, is_reservation ? 0 : w->place.node);
 	enc_u64(out, is_claim ? 0 : w->place.group);
 	enc_u64(out, w->place.pid);
 	enc_u64(out, w->place.holder);
@@ -34,6 +36,8 @@ void trace_wait_decode(struct dec *d, struct trace_wait *out)
 	out->ns = dec_u64(d);
 	if (out->place.where == TRACE_TRANSACTION_LOCK && out->place.group == 0)
 		out->place.where = TRACE_CLAIM;
+	else if (out->place.where == TRACE_TRANSACTION_LOCK && out->place.node == 0)
+		out->place.where = TRACE_RESERVATION;
 }
 
 /* ---- charging time ---- */

@@ -34,6 +34,7 @@ enum trace_where { /* the numbers travel on the wire */
 	TRACE_NO_LEADER,
 	TRACE_NO_MAJORITY,
 	TRACE_CLAIM,
+	TRACE_RESERVATION,
 	TRACE_WHERES,
 };
 

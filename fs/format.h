@@ -43,7 +43,7 @@ uint16_t fs__stripe_place(uint64_t data_id, uint64_t stripe);
 /* ---- keys ---- */
 
 #define FS_KEY_HEAD    11u /* place, number, kind */
-#define FS_DENTRY_HEAD (FS_KEY_HEAD + 8u)
+#define FS_DENTRY_HEAD KEY_NAME_HEAD
 
 static_assert(FS_DENTRY_HEAD + FS_NAME_MAX <= KEY_SIZE_MAX, "a dentry's key fits");
 static_assert(FS_KEY_HEAD + FS_XATTR_NAME_MAX <= KEY_SIZE_MAX, "an xattr's key fits");
@@ -120,12 +120,12 @@ static inline uint64_t fs__blocks_end(uint64_t size)
 #define FS_F_NLINK	  ((struct txn_field){.offset = 16, .width = 4})
 #define FS_F_SIZE	  ((struct txn_field){.offset = 32, .width = 8, .commutes = true})
 #define FS_F_ATIME	  ((struct txn_field){.offset = 40, .width = 8, .commutes = true})
-#define FS_F_MTIME	  ((struct txn_field){.offset = 48, .width = 8, .commutes = true})
+#define FS_F_MTIME	  ((struct txn_field){.offset = FS_INODE_MTIME_AT, .width = 8, .commutes = true})
 #define FS_F_CTIME	  ((struct txn_field){.offset = 56, .width = 8, .commutes = true})
 #define FS_F_BTIME	  ((struct txn_field){.offset = 64, .width = 8, .commutes = true})
 #define FS_F_DATA_ID	  ((struct txn_field){.offset = FS_INODE_DATA_ID_AT, .width = 8})
 #define FS_F_DATA_VERSION ((struct txn_field){.offset = 80, .width = 8, .commutes = true})
-#define FS_F_PERM_VERSION ((struct txn_field){.offset = 88, .width = 8})
+#define FS_F_PERM_VERSION ((struct txn_field){.offset = FS_INODE_PERM_VERSION_AT, .width = 8})
 #define FS_F_PARENT	  ((struct txn_field){.offset = FS_INODE_PARENT_AT, .width = 8})
 #define FS_F_NAME_HASH	  ((struct txn_field){.offset = FS_INODE_NAME_HASH_AT, .width = 8})
 #define FS_F_CUT_VERSION  ((struct txn_field){.offset = 112, .width = 8})

@@ -153,6 +153,9 @@ struct fs {
 	/* If this is the file system of a view: that view, and what it is a view of. Else NULL. */
 	struct fs_view *view;
 	struct fs *live;
+	LIST_HEAD(, fs_view) reservers; /* its views that have reservations */
+	uint32_t moves;			/* renames between directories that are under way */
+	uint64_t moves_ns;		/* since when */
 	uint8_t hash_key[16];
 	uint32_t rescues, rescues_checked; /* the key is in doubt while they differ */
 	bool replaced;			   /* a rescue has lost the file system that was opened */
@@ -684,6 +687,8 @@ void fs__order_add(struct fs_op *op, struct fs_order *o);
 int fs__view_number(struct fs_view *v, uint64_t number);	  /* makes it fresh, in any place */
 bool fs__view_is_fresh(const struct fs_view *v, uint64_t number); /* has the view made it? */
 void fs__view_reap(struct fs_view *v, uint64_t object, enum fs_reap_what what);
+int fs__view_may_lock(struct fs_view *v);
+bool fs__view_reserves(const struct fs *live, fs_ino ino); /* then its changes must not gather */
 void fs__view_locked(struct fs_view *v, fs_ino ino, const struct fs_lock *l);
 
 /* ---- paths ---- */

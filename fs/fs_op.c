@@ -70,7 +70,10 @@ static int exec(struct fs_op *op)
 	if (op->session && op->session != fs->b.session)
 		return ERR_SESSION;
 	fs->stats.requests++;
+	if (op->m.mut_count > 0 && !op->m.age) /* after a conflict, it keeps its place in line */
+		op->m.age = env_wall_ns(fs->b.env);
 	err = fs__exec_within_quota(op, op->m.large ? &large : NULL);
+	op->m.age = err ? op->m.age : 0;
 	n = !err && op->written ? fs__node_find(fs, op->written) : NULL;
 	if (n)
 		n->writes++;

@@ -39,6 +39,7 @@ enum kv_level_source {
 	X(REVERTS, 7, EPOCH, "promotion of a full standby")                                        \
 	X(NEAR_STRIPES, 8, MARK, "version 3 of the file system")                                   \
 	X(READER_HOLDS, 9, MARK, "locks and open files of read-only keys")                         \
+	X(RESERVATIONS, 9, MARK, "reservations and read-only transactions")                        \
 	X(LOST_WRITES, 9, MARK, "a salvage")
 
 #define X(name, level, source, text) KV_FEATURE_##name,

@@ -149,9 +149,27 @@ struct kv_snap_keeper { /* zero-initialise */
 	uint32_t sealed_number;	      /* under this number of the cluster */
 	uint64_t space_ns;	      /* the next look at the free space */
 	struct kv_snap_holder holder;
+	struct fiber *sleeper; /* the keeper, while it waits for work and nobody has woken it */
+
+	/* unnamed_keeper.c */
+	struct kv_unnamed_reader *readers;
+	uint64_t began_ns;		   /* its first round */
+	uint64_t cut_ns, unnamed_space_ns; /* the next cut, and look at the space: not earlier */
+	uint32_t unnamed_tries;
+	bool spares; /* a pin without a record, whose readers may still come */
 };
 /* One round: takes, drops and expires snapshots, and compares the catalog with the groups. Then waits
  * until there may be more to do, for some seconds at most. */
 void kv_snaps_keep(struct kv_client *c, struct kv_snap_keeper *k);
+void kv_snap_keeper_release(struct kv_snap_keeper *k);
+
+struct kv_unnamed_call {
+	const struct kv_reserve_call *call; /* KV_UNNAMED_* */
+	uint32_t pass;
+	bool is_confined;
+	uint64_t now_ns;
+};
+/* Never blocks. Returns the error for the caller, or appends what follows the answer's tag. */
+int kv_snap_keeper_call(struct kv_snap_keeper *k, const struct kv_unnamed_call *c, struct buf *answer);
 
 #endif

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -45,9 +46,13 @@ static int send_request(struct channel *c, struct channel_request *r)
 {
 	ssize_t n;
 
-	snprintf(c->records, CONTROL_READ_MIN, "%s%s%s", r->verb, *r->argument ? " " : "",
-		 r->argument);
-	n = write(c->fd, c->records, strlen(c->records) + 1);
+	snprintf(c->records, c->by_ioctl ? CONTROL_IOCTL_SIZE : CONTROL_READ_MIN, "%s%s%s", r->verb,
+		 *r->argument ? " " : "", r->argument);
+	n = c->by_ioctl ? ioctl(c->fd, CONTROL_IOCTL, c->records)
+			: write(c->fd, c->records, strlen(c->records) + 1);
+	if (n < 0 && errno == ENOTTY)
+		return msg_set(&c->why, ERR_READ_ONLY,
+			       "the mount on %s is read-only, so it has no transactions", c->place);
 	if (n >= 0 || errno == ECONNABORTED) /* the mount may have taken it before it was cut off */
 		c->cut_short = r->sent = true;
 	return n >= 0 || errno == EINTR ? GO_ON : broken(c, errno);
@@ -65,6 +70,10 @@ static int take_records(struct channel *c, size_t len, const struct channel_requ
 
 		next = fields + strlen(fields) + 1;
 		kind = channel_field(&fields);
+		if (strcmp(kind, "cause") == 0) {
+			c->is_hopeless = strcmp(channel_field(&fields), "expired") == 0;
+			msg_set(&c->cause, 0, "%s", fields);
+		}
 		if (strcmp(kind, "end") != 0) {
 			if (r->fn)
 				r->fn(r->ctx, kind, fields);
@@ -124,6 +133,13 @@ int channel_open_fd(int dir, const char *path, int flags)
 	return high < 0 ? -EMFILE : high;
 }
 
+int channel_open_file(int dir, const char *path)
+{
+	int fd = channel_open_fd(dir, path, O_RDWR);
+
+	return fd == -EROFS ? channel_open_fd(dir, path, O_RDONLY) : fd;
+}
+
 int channel_start(struct channel *c, int fd, const char *place)
 {
 	/* A waiting read holds the pages of its buffer. If another thread forked and then wrote to
@@ -132,7 +148,8 @@ int channel_start(struct channel *c, int fd, const char *place)
 			   -1, 0);
 	char ours[16];
 
-	*c = (struct channel){.place = place, .fd = fd};
+	*c = (struct channel){
+		.place = place, .fd = fd, .by_ioctl = (fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY};
 	if (pages == MAP_FAILED) {
 		close(fd);
 		return msg_set(&c->why, ERR_NOMEM, "%s", err_text(ERR_NOMEM));
@@ -159,14 +176,23 @@ static void on_view(void *id, const char *kind, char *fields)
 		snprintf(id, CHANNEL_ID_SIZE, "%s", channel_field(&fields));
 }
 
-int channel_begin(struct channel *c, bool held, const char *label, char id[CHANNEL_ID_SIZE])
+int channel_begin(struct channel *c, enum channel_mode mode, bool held, const char *label,
+		  char id[CHANNEL_ID_SIZE])
 {
+	static const char *const modes[] = {"begin", "reserve", "read-only"};
+	char verb[24];
 	int err;
 
-	id[0] = '\0';
-	err = channel_ask(c, held ? "begin held" : "begin kept", label, on_view, id);
+	id[0] = c->cause.text[0] = '\0';
+	c->is_hopeless = false;
+	snprintf(verb, sizeof(verb), "%s %s", modes[mode], held ? "held" : "kept");
+	err = channel_ask(c, verb, label, on_view, id);
 	if (err)
 		id[0] = '\0';
+	if (err == ERR_USAGE)
+		return msg_set(&c->why, ERR_UNSUPPORTED,
+			       "the mount on %s lacks the mode %s: run `paxfs mount --upgrade`",
+			       c->place, modes[mode]);
 	return err || id[0] ? err : msg_set(&c->why, ERR_PROTO, "the mount named no view");
 }
 
@@ -186,12 +212,12 @@ void channel_discard(struct channel *c, const char *id)
 
 /* ---- retries ---- */
 
-/* A random pause of up to 2, 4, ... 64 times what the run took: contenders spread out until they
- * seldom overlap. */
+/* The first retry has reservations, and needs no pause. Where those fail, a random pause of up to 2,
+ * 4, ... 64 times what the run took spreads contenders out until they seldom overlap. */
 struct timespec channel_back_off(unsigned tries, uint64_t began_ns)
 {
 	uint64_t now = mono_clock_ns(), seed = now ^ (uint64_t)gettid() << 32;
-	uint64_t ns = (now - began_ns) << u64_min(tries, BACKOFF_DOUBLINGS_MAX);
+	uint64_t ns = tries < 2 ? 0 : (now - began_ns) << u64_min(tries - 1, BACKOFF_DOUBLINGS_MAX);
 
 	ns = splitmix64(&seed) % (u64_min(ns, BACKOFF_NS_MAX) + 1);
 	return (struct timespec){(time_t)(ns / NS_PER_S), (long)(ns % NS_PER_S)};

@@ -28,6 +28,9 @@ struct channel {
 	const char *place; /* the mount point, for messages; borrowed */
 	int fd;
 	char *records;	  /* NULL: it is closed */
+	bool by_ioctl;	  /* the file is open only for reading */
+	bool is_hopeless; /* the mount has said that the last conflict would recur */
+	struct msg cause; /* of that conflict; or empty */
 	bool cut_short;	  /* a request has not ended, so no other can follow */
 	struct msg why;	  /* of the last request that failed */
 	/* Asked before a request and before each read. NULL: signals end nothing. */
@@ -37,6 +40,8 @@ struct channel {
 /* openat(), but never interrupted, inherited by exec, or a standard stream. -errno on failure. */
 int channel_open_fd(int dir, const char *path, int flags);
 
+/* Opens the control file; for reading only if its mount is read-only. -errno on failure. */
+int channel_open_file(int dir, const char *path);
 /* @fd, the open control file, belongs to @c from now on. Close @c after a failure, too. */
 int channel_start(struct channel *c, int fd, const char *place);
 void channel_close(struct channel *c); /* takes a zeroed one */
@@ -47,8 +52,10 @@ void channel_close(struct channel *c); /* takes a zeroed one */
 int channel_ask(struct channel *c, const char *verb, const char *argument, channel_record_fn *fn,
 		void *ctx);
 
-/* @id is "" after a failure. */
-int channel_begin(struct channel *c, bool held, const char *label, char id[CHANNEL_ID_SIZE]);
+enum channel_mode { CHANNEL_PLAIN, CHANNEL_RESERVE, CHANNEL_READ_ONLY };
+/* @id is "" after a failure. ERR_UNSUPPORTED: the mount lacks the mode. */
+int channel_begin(struct channel *c, enum channel_mode mode, bool held, const char *label,
+		  char id[CHANNEL_ID_SIZE]);
 int channel_touch(struct channel *c, const char *id);
 /* Aborts the view @id, if there is one, and keeps `why`. Closing the channel would abort it too,
  * but in the background. */

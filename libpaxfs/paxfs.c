@@ -30,6 +30,7 @@ struct paxfs_txn {
 	char id[CHANNEL_ID_SIZE]; /* "": the mount has no view for it */
 	int dirfd;		  /* negative once it has ended */
 	pid_t owner;
+	bool reruns; /* the channel outlives each view, so that the mount knows a retry */
 	struct conflict *conflicts;
 	char path[PATH_MAX], place[PATH_MAX]; /* of the directory, and of its mount point */
 };
@@ -150,6 +151,9 @@ static int ask(struct paxfs_txn *txn, const char *verb)
 	forget_conflicts(txn);
 	txn->channel.why.text[0] = '\0';
 	err = channel_ask(&txn->channel, verb, txn->id, on_conflict, (void *)&txn->conflicts);
+	if (err == ERR_CONFLICT && txn->channel.cause.text[0])
+		msg_set(&txn->channel.why, err, "the transaction has a conflict; %s",
+			txn->channel.cause.text);
 	set_cancel_state(cancel);
 	return result_of(err);
 }
@@ -162,7 +166,8 @@ static void end(struct paxfs_txn *txn)
 		close(txn->dirfd);
 	if (txn->owner == getpid())
 		channel_discard(&txn->channel, txn->id);
-	channel_close(&txn->channel);
+	if (!txn->reruns)
+		channel_close(&txn->channel);
 	txn->dirfd = -EBADF;
 	txn->id[0] = '\0';
 	set_cancel_state(cancel);
@@ -210,6 +215,7 @@ void paxfs_free(struct paxfs_txn *txn)
 {
 	if (!txn)
 		return;
+	txn->reruns = false;
 	end(txn);
 	forget_conflicts(txn);
 	free(txn);
@@ -311,13 +317,23 @@ static bool has_moved(const char *mount, int dirfd)
 
 static int begin_view(struct paxfs_txn *txn, int control, const char *mount, unsigned flags)
 {
-	int rc, err, fd = channel_open_fd(control, CONTROL_FILE, O_RDWR);
+	enum channel_mode mode = flags & PAXFS_READ_ONLY ? CHANNEL_READ_ONLY
+				 : flags & PAXFS_RESERVE ? CHANNEL_RESERVE
+							 : CHANNEL_PLAIN;
+	int rc, err = 0;
 
-	if (fd < 0)
-		return system_error(-fd);
-	err = channel_start(&txn->channel, fd, txn->place);
+	if (!txn->channel.records) {
+		int fd = channel_open_file(control, CONTROL_FILE);
+
+		if (fd < 0)
+			return system_error(-fd);
+		err = channel_start(&txn->channel, fd, txn->place);
+	}
 	if (!err)
-		err = channel_begin(&txn->channel, true, program_invocation_short_name, txn->id);
+		err = channel_begin(&txn->channel, mode, true, program_invocation_short_name,
+				    txn->id);
+	if (err == ERR_LEVEL)
+		return -ENOTSUP;
 	if (!err && (flags & PAXFS_TOUCH))
 		err = channel_touch(&txn->channel, txn->id);
 	if (err)
@@ -329,30 +345,41 @@ static int begin_view(struct paxfs_txn *txn, int control, const char *mount, uns
 	return rc ? rc : system_error(txn->dirfd < 0 ? -txn->dirfd : ESTALE);
 }
 
-int paxfs_begin(const char *mount, unsigned flags, struct paxfs_txn **txn)
+static int begin(struct paxfs_txn *txn, const char *mount, unsigned flags)
 {
-	struct paxfs_txn *t;
-	int rc, control, cancel;
+	int cancel = set_cancel_state(PTHREAD_CANCEL_DISABLE);
+	int control = open_control_dir(txn, mount);
+	int rc = control < 0 ? system_error(-control) : begin_view(txn, control, mount, flags);
 
-	if (txn)
-		*txn = NULL;
-	if (!mount || !txn || (flags & ~PAXFS_TOUCH))
-		return -EINVAL;
-	t = calloc(1, sizeof(*t));
-	if (!t)
-		return -ENOMEM;
-	t->dirfd = -EBADF;
-	t->owner = getpid();
-	cancel = set_cancel_state(PTHREAD_CANCEL_DISABLE);
-	control = open_control_dir(t, mount);
-	rc = control < 0 ? system_error(-control) : begin_view(t, control, mount, flags);
 	if (control >= 0)
 		close(control);
+	set_cancel_state(cancel);
+	return rc;
+}
+
+static int txn_new(const char *mount, unsigned flags, struct paxfs_txn **txn)
+{
+	if (!mount || (flags & ~PAXFS_TOUCH) > PAXFS_READ_ONLY)
+		return -EINVAL;
+	*txn = calloc(1, sizeof(**txn));
+	if (!*txn)
+		return -ENOMEM;
+	(*txn)->dirfd = -EBADF;
+	(*txn)->owner = getpid();
+	return 0;
+}
+
+int paxfs_begin(const char *mount, unsigned flags, struct paxfs_txn **txn)
+{
+	struct paxfs_txn *t = NULL;
+	int rc = txn ? txn_new(mount, flags, &t) : -EINVAL;
+
+	if (!rc)
+		rc = begin(t, mount, flags);
 	if (rc)
 		paxfs_free(t);
-	else
-		*txn = t;
-	set_cancel_state(cancel);
+	if (txn)
+		*txn = rc ? NULL : t;
 	return rc;
 }
 
@@ -371,35 +398,57 @@ static void free_txn(void *txn)
 	paxfs_free(txn);
 }
 
-static void run_and_free(struct paxfs_txn *txn, int (*fn)(int dirfd, void *arg), void *arg, int *rc)
+static bool may_retry(const struct paxfs_txn *txn, int rc, unsigned busy)
 {
-	pthread_cleanup_push(free_txn, txn);
-	*rc = conclude(txn, fn(txn->dirfd, arg));
-	pthread_cleanup_pop(1);
-}
-
-static bool may_retry(int rc, unsigned busy)
-{
-	return rc == -PAXFS_ECONFLICT || rc == -PAXFS_ESESSION ||
+	return (rc == -PAXFS_ECONFLICT && !txn->channel.is_hopeless) || rc == -PAXFS_ESESSION ||
 	       (rc == -EBUSY && busy <= BUSY_RETRIES_MAX);
 }
 
-int paxfs_run(const char *mount, unsigned retries, int (*fn)(int dirfd, void *arg), void *arg)
+struct job {
+	const char *mount;
+	unsigned flags, retries;
+	int (*fn)(int dirfd, void *arg);
+	void *arg;
+};
+
+static int run_tries(struct paxfs_txn *txn, const struct job *j)
 {
-	if (!fn)
-		return -EINVAL;
+	txn->reruns = true;
 	for (unsigned retried = 0, busy = 0;; retried++) {
 		uint64_t began_ns = mono_clock_ns();
-		struct paxfs_txn *txn;
+		int rc = begin(txn, j->mount, j->flags);
 		struct timespec left;
-		int rc = paxfs_begin(mount, 0, &txn);
 
-		if (txn)
-			run_and_free(txn, fn, arg, &rc);
+		if (!rc)
+			rc = conclude(txn, j->fn(txn->dirfd, j->arg));
+		end(txn);
 		busy += rc == -EBUSY;
-		if (!may_retry(rc, busy) || retried == retries)
+		if (!may_retry(txn, rc, busy) || retried == j->retries)
 			return rc;
 		left = channel_back_off(retried + 1, began_ns);
 		(void)TEMP_FAILURE_RETRY(nanosleep(&left, &left));
 	}
+}
+
+static void run_and_free(struct paxfs_txn *txn, const struct job *j, int *rc)
+{
+	pthread_cleanup_push(free_txn, txn);
+	*rc = run_tries(txn, j);
+	pthread_cleanup_pop(1);
+}
+
+int paxfs_run_with(const char *mount, unsigned flags, unsigned retries,
+		   int (*fn)(int dirfd, void *arg), void *arg)
+{
+	struct paxfs_txn *txn = NULL;
+	int rc = fn ? txn_new(mount, flags, &txn) : -EINVAL;
+
+	if (!rc)
+		run_and_free(txn, &(struct job){mount, flags, retries, fn, arg}, &rc);
+	return rc;
+}
+
+int paxfs_run(const char *mount, unsigned retries, int (*fn)(int dirfd, void *arg), void *arg)
+{
+	return paxfs_run_with(mount, 0, retries, fn, arg);
 }

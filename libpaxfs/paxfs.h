@@ -26,12 +26,21 @@ extern "C" {
 #define PAXFS_EUNKNOWN	ECOMM	   /* the commit makes all changes or none: check the files */
 
 /* Calls @fn with the view's counterpart of @mount, a mount point or a directory below one. Commits
- * if @fn returns 0. After a conflict or the end of the session, pauses and calls @fn on a new view,
- * up to @retries times. Up to two of these may also follow -EBUSY.
+ * if @fn returns 0. After a conflict or the end of the session, calls @fn on a new view, up to
+ * @retries times. Up to two of these may also follow -EBUSY. After a conflict, the new view reserves
+ * what it uses.
  *
  * @fn borrows @dirfd, closes the files that it opens, and returns a positive value to abort.
  * Returns 0 after a commit, that positive value, or an error; -ECANCELED if @fn was negative. */
 int paxfs_run(const char *mount, unsigned retries, int (*fn)(int dirfd, void *arg), void *arg);
+
+#define PAXFS_TOUCH	1u /* changed files get the time of the commit as mtime, too */
+#define PAXFS_RESERVE	2u /* other writers of the files that it uses wait for it, for up to 30 s */
+#define PAXFS_READ_ONLY 4u /* it sees one moment beside any writer; changes give EROFS */
+
+/* The same with these @flags. The last two exclude each other. */
+int paxfs_run_with(const char *mount, unsigned flags, unsigned retries,
+		   int (*fn)(int dirfd, void *arg), void *arg);
 
 /* A static text for a result of this library; never NULL. */
 const char *paxfs_strerror(int result);
@@ -40,9 +49,7 @@ const char *paxfs_strerror(int result);
 
 struct paxfs_txn;
 
-#define PAXFS_TOUCH 1u /* changed files get the time of the commit as mtime, too */
-
-/* Sets *@txn to a handle for paxfs_free(), or to NULL on failure. @flags: 0 or PAXFS_TOUCH. */
+/* Sets *@txn to a handle for paxfs_free(), or to NULL on failure. @flags: as above. */
 int paxfs_begin(const char *mount, unsigned flags, struct paxfs_txn **txn);
 
 /* For openat() and the like. The library closes it when the transaction ends; then -EBADF. */

@@ -17,14 +17,17 @@
  *     version N          version    N: the highest that the client knows
  *     begin held LABEL   view       closing the channel aborts the view; no other commits it
  *     begin kept LABEL   view       it stays until commit, abort or the end of the mount
+ *     reserve held|kept LABEL       as begin; the view reserves what it uses
+ *     read-only held|kept LABEL     as begin; the view shows one moment, and refuses changes
+ *     expire ID NS                  aborts the view after so long, unless it has ended
  *     list               view...    those of the caller; root gets all
  *     diff ID            change...
  *     regrouped ID       group... exposed... acl...     since version 2
  *     groups ID                     writes the sender's gid_map: its gid and its groups, unchanged
  *     guard ID                      from now on, errors of the doomed view wait; fails if one does
- *     validate ID        conflict... progress...
+ *     validate ID        conflict... cause progress...
  *     touch ID                      its commit gives changed files its own mtime; since version 2
- *     commit ID          conflict... progress...    ends the view, unless the error is BUSY
+ *     commit ID          conflict... cause progress...    ends the view, unless the error is BUSY
  *     abort ID
  *
  *     version N          the highest that both know
@@ -36,6 +39,8 @@
  *     exposed GID COUNT PATH      after "groups" has failed: so many of those grant more now
  *     acl GID COUNT PATH          after "groups": so many grant more, having lost their ACL
  *     conflict WHY PATH           WHY: changed or locked
+ *     cause WORD TEXT             why reservations or a pin did not prevent the conflict. After the
+ *                                 WORD "expired", another try would end likewise
  *     unchanged                   follows the conflicts of a view that has only read
  *     progress DONE TOTAL
  *     end ERROR TEXT              ERROR: the number of a code of base/err.h, 0 for success; TEXT:
@@ -45,13 +50,17 @@
  * version 1. Clients skip unknown records. From version 2, the process that asked owns the
  * channel: when it closes the file, held views end though children still have copies.
  *
- * Mounts of 0.7.0 do not know "groups" and "guard". mount/views/README.md explains them.
+ * If a held view has lost by a conflict, the channel's next one is its retry: it reserves what it uses.
+ *
+ * Mounts of 0.7.0 do not know "groups", "guard", "reserve", "read-only" and "expire".
+ * mount/views/README.md explains the first two.
  *
  * A view's root has no control directory, and answers ENODATA for CONTROL_XATTR. A held view has an
  * empty directory of that name, as a mount point. Any other view has a symlink to the control
  * directory.
  *
- * On a read-only mount, opening the file gives EROFS.
+ * On a read-only mount, opening the file for writing gives EROFS. A client then opens it for reading,
+ * and sends each request by CONTROL_IOCTL. Such requests reach only read-only views.
  * EMFILE: the user has too many channels. A write gives EINVAL unless it
  * is one request, and EBUSY before the last "end" was read. A read gives EINTR for any signal, and
  * may be repeated; it returns 0 when no request runs. Numbers are decimal, and ERROR has no sign.
@@ -71,6 +80,8 @@
 #define CONTROL_SNAPSHOTS "snapshots"
 #define CONTROL_VIEW_ROOT "root"
 #define CONTROL_READ_MIN  (16u * 1024u) /* bytes; no record is longer */
+#define CONTROL_IOCTL	  _IOW('P', 1, char[CONTROL_IOCTL_SIZE]) /* a request, padded with NUL */
+#define CONTROL_IOCTL_SIZE 256u
 #define CONTROL_LABEL_MAX 200u		/* bytes; a longer label is cut */
 
 /* With -o subdir, each file has this unlisted attribute: the whole inode number of the mount's root

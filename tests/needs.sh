@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Sourced by the runners: finds what this machine lacks. A probe tries the thing, because a container may show a
 # device or user 0 and still refuse. A test that cannot run prints `skip NAME: needs NEED`, which parts.sh counts.
-NEEDS='root fuse namespaces loop systemd'
+NEEDS='root fuse namespaces loop systemd node micromamba'
 PATH=$PATH:/usr/sbin:/sbin # Debian leaves them out for ordinary users
 
 # An ordinary user gets the other namespaces inside a user namespace.
@@ -31,6 +31,8 @@ probe_systemd() { # the tests boot their own, so the machine need not run one
 	rmdir "$group"
 	return $status
 }
+probe_node() { node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)' && command -v npm; }
+probe_micromamba() { command -v micromamba; }
 
 remedy() { # remedy NEED
 	case $1 in
@@ -39,6 +41,8 @@ remedy() { # remedy NEED
 	namespaces) echo "use sudo, or start a container with --privileged" ;;
 	loop) echo "use sudo and load the module loop, or start a container with --privileged" ;;
 	systemd) echo "systemd-nspawn needs root, Linux 5.14 and a writable cgroup2" ;;
+	node) echo "install Node.js 26 or newer, with npm" ;;
+	micromamba) echo "install micromamba, which fetches ruff and mypy" ;;
 	esac
 }
 

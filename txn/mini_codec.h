@@ -26,6 +26,8 @@ enum part_other { /* in no part: in the place of its flags, these begin other re
 	PART_QUERY = 2048,  /* tsm_read_query */
 	PART_STORED = 4096, /* tsm_read_stored */
 	PART_LOCKED = 8192, /* tsm_read_locked_names */
+	PART_HORIZON = 16384, /* tsm_read_horizon */
+	PART_DELETED = 32768, /* tsm_read_deleted */
 };
 
 /* A decoded part. The arrays are kept from one decoding to the next; slices point into the body. */

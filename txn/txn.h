@@ -140,6 +140,9 @@ struct txn_mini {
 	bool settled;	  /* for the executor of kv/feed.h: the read waits for locks */
 	/* Not 0: a prefetch that expects a reply of this size, and leases only what it reads. */
 	uint32_t prefetch_bytes;
+	/* Its place in lines: the time of its first try, or a ticket (kv/reserve_wire.h); 0: now. A
+	 * reset keeps it. */
+	uint64_t age;
 	/* Not 0: it runs under the claims of this session, which must cover all its keys. */
 	uint64_t claimant;
 	uint64_t stamp_floor; /* with a claimant: its stamp, and so each version, is above this */

@@ -303,7 +303,9 @@ int fs_locks_list_with(struct fs *fs, const struct fs_claim_list *claims, fs_loc
 	bool go_on = true;
 	int err = scan(&l, take_lock);
 
-	if (!err && (l.count > 0 || l.claimed))
+	for (uint32_t i = 0; i < claims->reserved_count; i++)
+		(void)want_name(&l, claims->reserved[i].inode);
+	if (!err && (l.places || l.claimed))
 		err = scan(&l, take_name);
 	for (uint32_t i = 0; !err && go_on && i < l.count; i++) {
 		struct fs_lock_item it = {
@@ -316,6 +318,9 @@ int fs_locks_list_with(struct fs *fs, const struct fs_claim_list *claims, fs_loc
 	}
 	for (uint32_t i = 0; !err && go_on && i < claims->count; i++)
 		err = show_claim(&l, claims, i, ctx);
+	for (uint32_t i = 0; !err && go_on && i < claims->reserved_count; i++)
+		if ((err = path_of(&l, claims->reserved[i].inode, &path)) == 0)
+			claims->show_reserved(ctx, &claims->reserved[i], (const char *)path.data);
 	HASH_ITER(hh, l.places, p, next) {
 		HASH_DEL(l.places, p);
 		mem_free(p);

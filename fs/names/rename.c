@@ -383,6 +383,7 @@ static int rename_as(struct fs_actor *by, const struct fs_cred *whiteout, fs_ino
 {
 	struct fs *fs = by->fs;
 	struct fs_op op;
+	bool is_move;
 	struct move v;
 	int err = FS_READ_ONLY_CHECK(fs);
 
@@ -399,7 +400,11 @@ static int rename_as(struct fs_actor *by, const struct fs_cred *whiteout, fs_ino
 		return err;
 	fs__op_begin(&op, fs);
 	v.by = by;
+	is_move = other_parent(&v);
+	if (is_move && fs->moves++ == 0)
+		fs->moves_ns = env_mono_ns(fs->b.env);
 	err = run(&op, &v);
+	fs->moves -= is_move;
 	if (!err && !v.nothing)
 		forget(fs, &v);
 	fs__op_end(&op);

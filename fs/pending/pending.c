@@ -83,7 +83,8 @@ int fs__pending_recheck(struct fs *fs, uint64_t flushes, struct fs_attr *a)
 
 static bool may_wait(struct fs *fs, const struct fs_node *n, size_t bytes)
 {
-	if (n->seen.perm & SET_IDS || n->seen.xattrs & FS_HAS_CAPABILITY || fs->pending.given_up)
+	if (n->seen.perm & SET_IDS || n->seen.xattrs & FS_HAS_CAPABILITY || fs->pending.given_up ||
+	    fs__view_reserves(fs, n->ino))
 		return false;
 	/* Times chosen here would stand still. The store's reply tells its clock. */
 	if (n->seen.ctime_ns > (int64_t)(fs__clock(fs) + NS_PER_S))

@@ -1,7 +1,8 @@
-/* A view's life, and the executor under its file system: the overlay, and what it fetches. */
+/* A view's life, and the executor under its file system: the overlay. */
 #include "base/bytes.h"
 #include "base/u64.h"
 #include "fs/view/view_internal.h"
+#include "kv/reserve.h"
 
 #define MEASURES_MAX 32u /* of the commit, while the memory grows by the commit's limit */
 
@@ -16,7 +17,7 @@ struct view_object *view__find(const struct fs_view *v, uint64_t number)
 	return x;
 }
 
-static struct view_object *object_get(struct fs_view *v, uint64_t number)
+struct view_object *view__object(struct fs_view *v, uint64_t number)
 {
 	struct view_object *x = view__find(v, number);
 
@@ -40,13 +41,22 @@ int fs__view_number(struct fs_view *v, uint64_t number)
 {
 	if (v->ended)
 		return ERR_STALE;
-	object_get(v, number)->fresh = true;
+	view__object(v, number)->fresh = true;
 	return 0;
+}
+
+/* A pin may show the middle of somebody's locked work. */
+int fs__view_may_lock(struct fs_view *v)
+{
+	v->has_tried_change = true;
+	if (!v->pin)
+		return 0;
+	return view__doom(v, v->o.mode == FS_VIEW_READ_ONLY ? ERR_UNSUPPORTED : ERR_CONFLICT);
 }
 
 void fs__view_locked(struct fs_view *v, fs_ino ino, const struct fs_lock *l)
 {
-	struct view_object *x = v->ended ? NULL : object_get(v, ino);
+	struct view_object *x = v->ended ? NULL : view__object(v, ino);
 
 	CHECK(l->kind <= FS_LOCK_POSIX);
 	if (x && l->mode > x->locked[l->kind])
@@ -60,6 +70,29 @@ struct fs_key_parts view__parts(struct slice key)
 
 	CHECK(parsed);
 	return p;
+}
+
+bool view__is_one_hash(struct slice from, struct slice to)
+{
+	struct fs_key hash = {.len = 0}, end;
+
+	fs__key_bytes(&hash, from);
+	fs__key_after(&end, &hash);
+	return hash.len == FS_DENTRY_HEAD && slice_cmp(to, fs__key_slice(&end)) <= 0;
+}
+
+bool view__is_existing_dir(const struct txn_entry *e)
+{
+	struct fs_inode base;
+
+	return view__parts(e->key).kind == FS_KIND_INODE && fs__inode_decode(e->base, &base) == 0 &&
+	       base.type == FS_T_DIR;
+}
+
+struct slice view__field(struct slice inode, struct txn_field f)
+{
+	CHECK(inode.len >= FS_INODE_SIZE);
+	return slice_of(inode.p + f.offset, f.width);
 }
 
 struct txn_entry *view__inode(struct fs_view *v, fs_ino ino)
@@ -88,23 +121,14 @@ int view__doom(struct fs_view *v, int why)
 	CHECK(why < 0);
 	if (!v->doomed)
 		v->doomed = why;
+	view__reserve_end(v);
 	fiber_cond_broadcast(&v->stage.waiters);
 	return v->doomed;
 }
 
 int view__state(struct fs_view *v)
 {
-	return v->live->b.session != v->session ? view__doom(v, ERR_SESSION) : v->doomed;
-}
-
-/* Right before the overlay may change. */
-static int usable(struct fs_view *v)
-{
-	int err = 0;
-
-	while (!err && v->diffs > 0)
-		err = fs__wait(&v->diff_waiters);
-	return err ? err : v->ended ? ERR_STALE : view__state(v);
+	return !v->pin && v->live->b.session != v->session ? view__doom(v, ERR_SESSION) : v->doomed;
 }
 
 /* Not a yield: the loop has to poll in between. */
@@ -172,7 +196,7 @@ static void drop_stripes(struct fs_view *v, uint64_t data_id, const struct txn_e
 
 static void drop_data(struct fs_view *v, uint64_t data_id)
 {
-	struct view_object *x = object_get(v, data_id);
+	struct view_object *x = view__object(v, data_id);
 	struct fs_key from, to;
 
 	x->dropped = true;
@@ -241,140 +265,6 @@ void fs__view_reap(struct fs_view *v, uint64_t object, enum fs_reap_what what)
 		hold__add(&v->dying, object);
 }
 
-/* ---- fetching ---- */
-
-bool view__is_contents(uint8_t kind)
-{
-	return kind == FS_KIND_BLOCK || kind == FS_KIND_STRIPES;
-}
-
-/* Meta's keys and locks are the view's own. An object that the view can reach has no G record. */
-static unsigned traits(void *ctx, struct slice key)
-{
-	struct fs_key_parts p = view__parts(key);
-	bool private = p.place >= FS_PLACE_COUNT || p.kind == FS_KIND_LOCK ||
-		       p.kind == FS_KIND_REAP || fs__view_is_fresh(ctx, p.number);
-
-	return (private ? TXN_KEY_PRIVATE : 0) | (p.kind == FS_KIND_BLOCK ? TXN_KEY_BULK : 0);
-}
-
-static int read_live(struct fs_view *v, const struct txn_mini *m, struct txn_result *r)
-{
-	struct fs_op op;
-	int err;
-
-	fs__op_begin(&op, v->live);
-	op.m = *m;
-	op.m.direct = true;
-	err = fs__op_read(&op);
-	*r = op.r;
-	return err;
-}
-
-/* A name has led to each inode that the view asks for. */
-static int take_inode(struct fs_view *v, fs_ino ino, const struct txn_value *found)
-{
-	struct fs_inode rec;
-	int err = found->status ? found->status : fs__inode_decode(found->value, &rec);
-
-	if (err == ERR_NOT_FOUND || (!err && rec.nlink == 0))
-		return view__doom(v, ERR_CONFLICT);
-	if (!err && rec.data_id != ino)
-		object_get(v, rec.data_id)->owner = ino;
-	return err;
-}
-
-static void add_to_nlink(struct slice record, uint32_t more)
-{
-	uint8_t *nlink = (uint8_t *)(uintptr_t)record.p + FS_F_NLINK.offset;
-
-	if (le32_get(nlink) != 0)
-		le32_put(nlink, le32_get(nlink) + more);
-}
-
-/* What was fetched before belongs to the inode as the view has it, if that is still so now. */
-static int check_owner(struct fs_view *v, fs_ino ino, bool contents)
-{
-	struct txn_entry *e;
-	struct fs_inode base, now;
-	struct fs_key k;
-	struct fs_op op;
-	int err;
-
-	fs__op_begin(&op, v->live);
-	fs__key_inode(&k, ino);
-	txn_get(&op.m, fs__key_slice(&k));
-	err = fs__op_read(&op);
-	if (!err)
-		err = fs__op_value(&op, 0)->status;
-	if (!err)
-		err = fs__inode_decode(fs__op_value(&op, 0)->value, &now);
-	fs__op_end(&op);
-	if (v->ended)
-		return ERR_STALE;
-	if (err)
-		return err == ERR_NOT_FOUND ? view__doom(v, ERR_CONFLICT) : err;
-	e = view__inode(v, ino);
-	if (!e) /* the view has dropped it as its own, because a tenant has used a fresh number */
-		return view__doom(v, ERR_CONFLICT);
-	err = fs__inode_decode(e->base, &base);
-	if (err)
-		return err;
-	if (now.perm_version != base.perm_version ||
-	    (contents && now.data_version != base.data_version))
-		return view__doom(v, ERR_CONFLICT);
-	/* The view may see new subdirectories. */
-	if (base.type == FS_T_DIR && now.nlink > base.nlink) {
-		add_to_nlink(e->base, now.nlink - base.nlink);
-		if (e->value.p != e->base.p)
-			add_to_nlink(e->value, now.nlink - base.nlink);
-	}
-	return 0;
-}
-
-/* The existing inode that read @i belongs to, unless the read before it has the same; else 0. */
-static fs_ino owner_at(const struct fs_view *v, const struct txn_mini *m, uint32_t i,
-		       bool *contents)
-{
-	struct fs_key_parts p = view__parts(m->reads[i].key);
-	struct fs_key_parts before = view__parts(m->reads[i > 0 ? i - 1 : 0].key);
-
-	*contents = view__is_contents(p.kind);
-	if (p.kind == FS_KIND_INODE || fs__view_is_fresh(v, p.number) ||
-	    (i > 0 && before.number == p.number && before.kind == p.kind))
-		return 0;
-	return *contents ? view__owner(v, p.number) : p.number;
-}
-
-static int fetch(void *ctx, const struct txn_mini *m, struct txn_result *r)
-{
-	struct fs_view *v = ctx;
-	struct fs_inode rec;
-	bool contents;
-	int err = 0;
-
-	for (uint32_t i = 0; !err && i < m->read_count; i++) {
-		fs_ino ino = owner_at(v, m, i, &contents);
-
-		if (ino && !view__inode(v, ino))
-			err = fs__inode_get(v->fs, ino, &rec);
-	}
-	if (!err)
-		err = read_live(v, m, r);
-	for (uint32_t i = 0; !err && i < m->read_count; i++) {
-		struct fs_key_parts p = view__parts(m->reads[i].key);
-		fs_ino ino = owner_at(v, m, i, &contents);
-
-		if (v->ended)
-			err = ERR_STALE;
-		else if (ino)
-			err = check_owner(v, ino, contents);
-		else if (p.kind == FS_KIND_INODE)
-			err = take_inode(v, p.number, &r->reads[i].value);
-	}
-	return err ? err : usable(v);
-}
-
 /* ---- executing ---- */
 
 static void changed(void *ctx, struct txn_entry *e)
@@ -384,7 +274,7 @@ static void changed(void *ctx, struct txn_entry *e)
 	struct view_object *x = p.place < FS_PLACE_COUNT ? view__find(v, p.number) : NULL;
 
 	if (p.kind == FS_KIND_REAP && p.rest.p[0] == FS_REAP_DATA)
-		object_get(v, p.number)->dropped = true;
+		view__object(v, p.number)->dropped = true;
 	if (!x || !x->fresh)
 		return;
 	x->number = p.number;
@@ -403,7 +293,7 @@ static void note_mtimes(struct fs_view *v, const struct txn_mini *m)
 		if (u->field.offset != FS_F_MTIME.offset)
 			continue;
 		if (u->kind == TXN_SET || view__find(v, ino))
-			object_get(v, ino)->mtime_set = u->kind == TXN_SET;
+			view__object(v, ino)->mtime_set = u->kind == TXN_SET;
 	}
 }
 
@@ -452,18 +342,36 @@ static void note_data(struct fs_view *v, const struct txn_mini *m)
 	}
 }
 
+static int evaluate(struct fs_view *v, const struct txn_mini *m, struct txn_result *r)
+{
+	int err;
+
+	v->reserve.calls++;
+	do {
+		err = view__usable(v);
+		if (!err && (v->moment.is_due || v->moment.is_proving))
+			err = view__await_moment(v);
+		else if (!err && (err = txn_overlay_step(v->overlay, m, fs__clock(v->live), r)) == 0)
+			break;
+	} while (err >= 0);
+	v->reserve.calls--;
+	v->reserve.heard_ns = env_mono_ns(v->live->b.env);
+	return err;
+}
+
 static int view_exec(struct txn_executor *x, const struct txn_mini *m, struct txn_result *r)
 {
 	struct fs_view *v = container_of(x, struct fs_view, executor);
 	int err = 0;
 
+	v->has_tried_change |= m->mut_count > 0;
+	if (v->pin && m->mut_count > 0)
+		return v->o.mode == FS_VIEW_READ_ONLY ? ERR_READ_ONLY : view__doom(v, ERR_CONFLICT);
 	check_size(v);
 	if (m->mut_count > 0 && view__parts(m->muts[0].key).kind == FS_KIND_BLOCK)
 		err = view__stage_wait(v, 4 * v->o.stage_bytes);
 	if (!err)
-		err = usable(v);
-	if (!err)
-		err = txn_overlay_exec(v->overlay, m, fs__clock(v->live), r);
+		err = evaluate(v, m, r);
 	if (err == ERR_CONFLICT || err == ERR_NOMEM)
 		return view__doom(v, err);
 	if (!err) {
@@ -477,26 +385,37 @@ static int view_exec(struct txn_executor *x, const struct txn_mini *m, struct tx
 
 /* ---- life ---- */
 
+static int prepare(struct fs *live, const struct fs_view_options *o, struct kv_unnamed **pin)
+{
+	int err;
+
+	CHECK(!live->view);
+	CHECK(o->mode == FS_VIEW_LIVE || !o->reserver);
+	if (live->o.read_only && o->mode != FS_VIEW_READ_ONLY)
+		return ERR_READ_ONLY;
+	if (o->mode == FS_VIEW_LIVE ? live->b.session == 0 : !live->b.client)
+		return ERR_UNSUPPORTED;
+	err = fs_flush_all(live); /* the view reads the store */
+	return err || o->mode == FS_VIEW_LIVE ? err : kv_unnamed_take(live->b.client, pin);
+}
+
 int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_view **out)
 {
 	struct fs_options options = {.read_ahead_bytes =
 					     u64_min(live->o.read_ahead_bytes, VIEW_AHEAD_BYTES),
+				     .read_only = o->mode == FS_VIEW_READ_ONLY,
 				     .noatime = true};
-	struct txn_overlay_owner owner = {.traits = traits, .fetch = fetch, .changed = changed};
+	struct txn_overlay_owner owner = {
+		.traits = view__traits, .fetch = view__fetch, .changed = changed};
 	struct fs_backend b = {.range = live->b.range,
 			       .group_of = live->b.group_of,
 			       .ctx = live->b.ctx,
 			       .env = live->b.env,
 			       .fibers = live->b.fibers};
+	struct kv_unnamed *pin = NULL;
+	int err = prepare(live, o, &pin);
 	struct fs_view *v;
-	int err;
 
-	CHECK(!live->view);
-	if (live->o.read_only)
-		return ERR_READ_ONLY;
-	if (live->b.session == 0)
-		return ERR_UNSUPPORTED;
-	err = fs_flush_all(live); /* the view reads the store */
 	if (err)
 		return err;
 	b.session = live->b.session;
@@ -506,7 +425,9 @@ int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_vi
 	live->holds->views++;
 	v->session = live->b.session;
 	v->lock_owner = env_random(b.env);
+	v->pin = pin;
 	v->o = *o;
+	v->o.small_inodes = o->small_inodes ? o->small_inodes : VIEW_SMALL_INODES;
 	v->o.stage_bytes =
 		u64_min(o->stage_bytes ? o->stage_bytes : VIEW_STAGE_BYTES, o->bytes_max / 8);
 	v->stage.keep = v->o.stage_bytes;
@@ -522,6 +443,8 @@ int fs_view_begin(struct fs *live, const struct fs_view_options *o, struct fs_vi
 	v->fs->hash_mask = live->hash_mask;
 	v->fs->scatter = live->scatter;
 	memcpy(v->fs->hash_key, live->hash_key, sizeof(live->hash_key));
+	if (o->reserver)
+		view__reserve_begin(v);
 	*out = v;
 	return 0;
 }
@@ -542,6 +465,9 @@ void fs_view_free(struct fs_view *v)
 	v->ended = true;
 	(void)view__doom(v, ERR_CANCELED);
 	fs_close(v->fs); /* waits for the batches under way */
+	kv_unnamed_release(v->pin);
+	mem_free(v->moment.horizons);
+	mem_free((void *)(uintptr_t)v->reserve.user.groups);
 	x = v->objects;
 	HASH_CLEAR(hh, v->objects);
 	for (; x; x = next) {
@@ -568,7 +494,11 @@ void fs_view_stats_get(const struct fs_view *v, struct fs_view_stats *out)
 				      .staged_bytes = v->stage.sent,
 				      .writers = v->fs->writers,
 				      .doomed = v->doomed,
-				      .too_large = v->too_large};
-	if (!v->doomed && v->live->b.session != v->session)
+				      .too_large = v->too_large,
+				      .lost_pin = v->pin && v->pin->gone && v->doomed == v->pin->gone,
+				      .only_read = !v->has_tried_change,
+				      .ticket = v->reserve.ticket,
+				      .gave_way = v->reserve.gave_way};
+	if (!v->doomed && !v->pin && v->live->b.session != v->session)
 		out->doomed = ERR_SESSION;
 }

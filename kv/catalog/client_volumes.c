@@ -2,8 +2,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/u64.h"
-#include "kv/client/client_internal.h"
-#include "kv/snapshots.h"
+#include "kv/catalog/snap_internal.h"
 #include "kv/volumes.h"
 #include "txn/machine/tsm_usage.h"
 
@@ -157,9 +156,10 @@ int kv_volumes_watch(struct kv_client *c, uint64_t version, uint64_t wait_ns)
 
 /* ---- new ids ---- */
 
-/* ERR_EXISTS: its creator may still make the root, or the store or a snapshot has it. */
-static int check_reusable(struct kv_client *c, const struct kv_volume *v, const struct kv_snaps *s)
+/* ERR_EXISTS: its creator may still make the root, or the store or a pin has it. */
+static int check_reusable(struct kv_client *c, const struct kv_volume *v, const struct snap_survey *s)
 {
+	const struct snap_group *g = s->groups;
 	struct kv_pinned past;
 	struct errand q;
 	int err;
@@ -176,9 +176,13 @@ static int check_reusable(struct kv_client *c, const struct kv_volume *v, const 
 	txn_if_absent(&q.m, buf_slice(&q.b));
 	if (!err)
 		err = txn_exec(&c->executor, &q.m, &q.r);
-	for (uint32_t i = 0; !err && i < s->count; i++) {
-		kv_pinned_init(&past, c, s->items[i].id);
-		err = past.id ? txn_exec(&past.executor, &q.m, &q.r) : 0;
+	while (g < s->groups + s->count && g->id != kv_layout_group_of(&c->layout, buf_slice(&q.b)))
+		g++;
+	if (!err && g == s->groups + s->count) /* it was born after the survey */
+		err = ERR_CONDITION;
+	for (uint32_t i = 0; !err && i < g->pins.count; i++) {
+		kv_pinned_init(&past, c, g->pins.items[i].id);
+		err = txn_exec(&past.executor, &q.m, &q.r);
 		err = err == ERR_STALE ? 0 : err;
 	}
 	return errand_end(&q, err == ERR_CONDITION ? ERR_EXISTS : err);
@@ -188,21 +192,20 @@ static int check_reusable(struct kv_client *c, const struct kv_volume *v, const 
  * future inode numbers, which count as no use, so its id never returns. */
 static int find_free(struct kv_client *c, const struct kv_volumes *all, uint32_t *index)
 {
-	struct kv_snaps snaps = {0};
-	struct msg m;
+	struct snap_survey snaps; /* the catalog lacks unnamed pins */
 	int err;
 
 	for (*index = 0; *index < VOLUME_IDS; ++*index)
 		if (!all->of[*index].root && !all->of[*index].used.bytes &&
 		    *index + VOLUME_FIRST != VOLUME_BENCH)
 			return 0;
-	err = kv_snaps_list(c, &snaps, &m);
+	err = kv__snap_survey(c, &snaps);
 	err = err ? err : ERR_EXISTS;
 	while (err == ERR_EXISTS && (*index)-- > 0)
 		if (all->of[*index].root && !all->of[*index].used.bytes &&
 		    !all->of[*index].had_writer)
 			err = check_reusable(c, &all->of[*index], &snaps);
-	kv_snaps_release(&snaps);
+	kv__snap_survey_release(&snaps);
 	return err == ERR_EXISTS ? ERR_LIMIT : err;
 }
 

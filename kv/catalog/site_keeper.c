@@ -231,21 +231,30 @@ static bool is_for_mirror(const struct site_round *r, const struct kv_snap *s)
 	       (kv__snap_is_patient(r->k, s) || kv__sites_need(r->sites, s));
 }
 
-/* With any snapshot, a full store refuses even deletions. The fullest member bounds `free`. */
+/* The fullest member bounds `free`. */
+bool kv__space_is_short(const struct kv_space *s)
+{
+	return s->total > 0 && (s->least < FULL_BYTES || s->free < s->total / SHORT_PART);
+}
+
+bool kv__space_is_lacking(const struct kv_space *s, uint64_t held)
+{
+	return s->least < FULL_BYTES || held > s->least / 2;
+}
+
+/* With any snapshot, a full store refuses even deletions. */
 static bool lacks_space(struct site_round *r)
 {
 	struct kv_space space;
 	uint64_t held = 0;
 	struct msg m;
 
-	if (kv_client_space(r->c, &space) != 0 || space.total == 0)
-		return false;
-	if (space.least >= FULL_BYTES && space.free >= space.total / SHORT_PART)
+	if (kv_client_space(r->c, &space) != 0 || !kv__space_is_short(&space))
 		return false;
 	(void)kv_snaps_measure(r->c, r->list, &m);
 	for (uint32_t i = 0; i < r->list->count; i++)
 		held += is_for_mirror(r, &r->list->items[i]) ? r->list->items[i].bytes : 0;
-	return space.least < FULL_BYTES || held > space.least / 2;
+	return kv__space_is_lacking(&space, held);
 }
 
 /* A full store can still be backed up, as long as that snapshot holds next to nothing. */

@@ -119,6 +119,7 @@ struct cut {
 	struct tsm_pin_command command;
 	uint64_t deadline_ns;
 	uint64_t stamp; /* the largest clock */
+	struct buf *claimed;
 };
 
 /* Asks until the group has drained. ERR_WOULD_BLOCK: it has not by @until_ns. */
@@ -143,12 +144,21 @@ static int hold(struct cut *k, uint32_t group, uint64_t poll_ns, uint64_t until_
 	return err;
 }
 
+static void note_place(void *claimed, const struct txn_claim *k, bool wanted)
+{
+	(void)wanted;
+	enc_u64(claimed, k->place);
+}
+
+/* During the hold, no claim begins, and none ends that has changes in memory. */
 static int hold_group(void *ctx, uint32_t i)
 {
 	struct cut *k = ctx;
 	struct snap_group *g = &k->s->groups[i];
 
 	g->err = hold(k, g->id, DRAIN_POLL_NS, UINT64_MAX);
+	if (!g->err && k->claimed)
+		g->err = kv_client_claims(k->s->c, g->id, note_place, k->claimed);
 	return g->err;
 }
 
@@ -198,9 +208,10 @@ static int await_claims(struct cut *k, int err)
 	return err;
 }
 
-int kv__snap_cut(struct snap_survey *s, uint64_t id, uint64_t hold_ms, uint64_t *time_ns)
+int kv__snap_cut(struct snap_survey *s, uint64_t id, uint64_t hold_ms, struct buf *claimed,
+		 uint64_t *time_ns)
 {
-	struct cut k = {.s = s, .command = {.id = id, .patient = s->patient}};
+	struct cut k = {.s = s, .command = {.id = id, .patient = s->patient}, .claimed = claimed};
 	struct env *env = s->c->cfg.env;
 	int err, ended;
 
@@ -208,7 +219,7 @@ int kv__snap_cut(struct snap_survey *s, uint64_t id, uint64_t hold_ms, uint64_t 
 	err = hold(&k, TSM_LARGE_GROUP, LARGE_POLL_NS, env_mono_ns(env) + LARGE_WAIT_NS);
 	if (err)
 		return err;
-	begin_step(&k, TSM_PIN_HOLD, hold_ms, hold_ms * NS_PER_MS);
+	begin_step(&k, claimed ? TSM_PIN_HOLD_CLAIMED : TSM_PIN_HOLD, hold_ms, hold_ms * NS_PER_MS);
 	err = kv_fan_out(s->count, hold_group, &k);
 	*time_ns = env_wall_ns(env);
 	if (err)

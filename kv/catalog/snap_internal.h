@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "kv/client/client_internal.h"
+#include "kv/reserve.h"
 #include "kv/site.h"
 #include "txn/machine/tsm.h"
 
@@ -12,6 +13,8 @@
 #define SNAP_RECORDS_MAX   4000u /* with those, and with what a rescue leaves */
 #define SNAP_CREATE_NS	   (300 * NS_PER_S) /* a caller waits so long for its snapshot */
 #define SNAP_CALL_NS	   (2 * NS_PER_S)
+#define SNAP_TRY_NS	   (10 * NS_PER_S)  /* a cut fails after several tries, and so long */
+#define SNAP_LARGE_WAIT_NS (120 * NS_PER_S) /* or when large commits have kept it waiting so long */
 
 static_assert(KV_SNAPS_MAX + SNAP_SCHEDULED_MAX < SNAP_RECORDS_MAX,
 	      "the schedule always has space");
@@ -87,6 +90,7 @@ struct snap_survey { /* of all groups but meta */
 	struct snap_group *groups;
 	uint32_t count;
 	bool patient; /* its cut makes no claim wanted */
+	bool has_claims;
 };
 
 void kv__snap_survey_init(struct kv_client *c, struct snap_survey *s); /* without the pins */
@@ -103,12 +107,34 @@ int kv__pin_call(struct kv_client *c, uint32_t group, struct tsm_pin_command com
 /* Bars new claims for some seconds, and asks for the others. ERR_WOULD_BLOCK: some remain. */
 int kv__snap_drain_claims(struct snap_survey *s);
 /* One attempt: pins @id in all groups, which each pause their writes for at most @hold_ms.
- * ERR_WOULD_BLOCK: large commits still run, and new ones stay postponed for the next attempt. */
-int kv__snap_cut(struct snap_survey *s, uint64_t id, uint64_t hold_ms, uint64_t *time_ns);
+ * ERR_WOULD_BLOCK: large commits still run, and new ones stay postponed for the next attempt.
+ * Unless @claimed is NULL, claims stay, and it gets their places. */
+int kv__snap_cut(struct snap_survey *s, uint64_t id, uint64_t hold_ms, struct buf *claimed,
+		 uint64_t *time_ns);
 
 /* ---- snap_keeper.c ---- */
 
 bool kv__snap_owner_is_gone(struct kv_client *c, uint64_t session); /* false in doubt */
+uint64_t kv__snap_hold_ms(uint32_t failures);
+
+/* ---- site_keeper.c ---- */
+
+bool kv__space_is_short(const struct kv_space *s);
+bool kv__space_is_lacking(const struct kv_space *s, uint64_t held); /* if it is short: must pins go? */
+
+/* ---- unnamed_keeper.c ---- */
+
+#define UNNAMED_RENEW_NS NS_PER_S
+/* Why a pin is gone. A client would take ERR_NOSPACE and ERR_TIMEOUT for the failure of its call. */
+#define UNNAMED_NO_SPACE ERR_TOO_BIG
+#define UNNAMED_TOO_OLD	 ERR_CANCELED
+
+void kv__unnamed_keep(struct kv_client *c, struct kv_snap_keeper *k, const struct kv_site *site);
+/* Must @p stay, which has no record? */
+bool kv__unnamed_needs(struct kv_client *c, struct kv_snap_keeper *k, const struct tsm_pin *p);
+bool kv__unnamed_is_asked(const struct kv_snap_keeper *k);
+/* One attempt for all who ask. @number: of the cluster. @err: of the survey. */
+void kv__unnamed_take(struct kv_snap_keeper *k, struct snap_survey *s, uint32_t number, int err);
 
 /* ---- snap_schedule.c ---- */
 

@@ -11,8 +11,6 @@
 #define DOUBLINGS_MAX  3u
 #define BACKOFF_NS     (100 * NS_PER_MS) /* likewise */
 #define TRIES_MIN      6u
-#define TRY_NS	       (10 * NS_PER_S)	/* a snapshot fails after both of these */
-#define LARGE_WAIT_NS  (120 * NS_PER_S) /* or when large commits have kept it waiting so long */
 #define FAILED_NS      (600 * NS_PER_S) /* then nobody waits for the failure any more */
 #define SURVEY_NS      (60 * NS_PER_S)
 #define IDLE_NS	       (5 * NS_PER_S)
@@ -20,7 +18,7 @@
 #define AGAIN_NS       (10 * NS_PER_MS)
 #define SOON_NS	       (500 * NS_PER_MS)
 
-static_assert(LARGE_WAIT_NS + TRY_NS < SNAP_CREATE_NS && SNAP_CREATE_NS < FAILED_NS,
+static_assert(SNAP_LARGE_WAIT_NS + SNAP_TRY_NS < SNAP_CREATE_NS && SNAP_CREATE_NS < FAILED_NS,
 	      "the caller learns how its snapshot has ended");
 
 struct round {
@@ -79,13 +77,14 @@ static const struct kv_snap *record_of(const struct round *r, uint64_t id)
 }
 
 /* An attempt that is older than the catalog, and has no record, never gets one. */
-static bool is_garbage(const struct round *r, uint64_t id)
+static bool is_garbage(const struct round *r, const struct tsm_pin *p)
 {
-	const struct kv_snap *s = record_of(r, id);
+	const struct kv_snap *s = record_of(r, p->id);
 
 	if (s)
 		return s->state == KV_SNAP_FAILED || s->state == KV_SNAP_DROPPING;
-	return KV_CLUSTER_NUMBER(id) == r->number && (uint32_t)id <= r->head.attempts;
+	return KV_CLUSTER_NUMBER(p->id) == r->number && (uint32_t)p->id <= r->head.attempts &&
+	       !kv__unnamed_needs(r->c, r->k, p);
 }
 
 static int drop_garbage(void *ctx, uint32_t index)
@@ -96,7 +95,7 @@ static int drop_garbage(void *ctx, uint32_t index)
 	for (uint32_t i = 0; !g->err && i < g->pins.count; i++) {
 		struct tsm_pin_command drop = {.op = TSM_PIN_DROP, .id = g->pins.items[i].id};
 
-		if (!is_garbage(r, drop.id))
+		if (!is_garbage(r, &g->pins.items[i]))
 			continue;
 		g->err = kv__pin_call(r->c, g->id, drop, now_ns(r) + SNAP_CALL_NS, NULL);
 	}
@@ -112,7 +111,7 @@ static bool may_be_adopted(const struct round *r)
 	for (const struct snap_group *g = s->groups; g < s->groups + s->count; g++) {
 		vacant |= g->pins.vacant;
 		for (uint32_t i = 0; i < g->pins.count; i++)
-			dropped |= is_garbage(r, g->pins.items[i].id);
+			dropped |= is_garbage(r, &g->pins.items[i]);
 	}
 	return vacant && dropped;
 }
@@ -204,6 +203,11 @@ static int number_attempt(struct snap_edit *e, void *ctx)
 	return 0;
 }
 
+uint64_t kv__snap_hold_ms(uint32_t failures)
+{
+	return HOLD_MS << (failures < DOUBLINGS_MAX ? failures : DOUBLINGS_MAX);
+}
+
 static int attempt(struct round *r, struct attempt *a, uint32_t doublings)
 {
 	struct kv_snap ready;
@@ -217,7 +221,7 @@ static int attempt(struct round *r, struct attempt *a, uint32_t doublings)
 	ready.state = KV_SNAP_READY;
 	ready.err = 0;
 	ready.group = 0;
-	err = kv__snap_cut(&r->survey, ready.id, HOLD_MS << doublings, &ready.time_ns);
+	err = kv__snap_cut(&r->survey, ready.id, kv__snap_hold_ms(doublings), NULL, &ready.time_ns);
 	return err ? err : move(r, &a->snap, &ready);
 }
 
@@ -238,7 +242,7 @@ static void take(struct round *r, const struct kv_snap *s)
 	}
 	doublings = k->tries < DOUBLINGS_MAX ? k->tries : DOUBLINGS_MAX;
 	r->survey.patient = kv__snap_is_patient(k, s);
-	wait_ns = r->survey.patient ? SITE_PATIENCE_NS : LARGE_WAIT_NS;
+	wait_ns = r->survey.patient ? SITE_PATIENCE_NS : SNAP_LARGE_WAIT_NS;
 	if (r->survey.patient && kv__snap_awaits_holder(&r->survey, &k->holder))
 		r->sites.awaited = k->holder.session;
 	err = r->sites.awaited ? ERR_WOULD_BLOCK : attempt(r, &a, doublings);
@@ -246,7 +250,7 @@ static void take(struct round *r, const struct kv_snap *s)
 	k->retry_ns = err == ERR_WOULD_BLOCK ? 0 : now_ns(r) + (BACKOFF_NS << doublings);
 	if (!err || err == ERR_CONDITION || err == ERR_INTERRUPTED)
 		return;
-	if (now_ns(r) - k->since_ns >= (k->tries >= TRIES_MIN ? TRY_NS : wait_ns)) {
+	if (now_ns(r) - k->since_ns >= (k->tries >= TRIES_MIN ? SNAP_TRY_NS : wait_ns)) {
 		move_to(r, &a.snap, KV_SNAP_FAILED, err, kv__snap_culprit(&r->survey));
 		k->token = 0;
 	}
@@ -294,6 +298,7 @@ static void reconcile(struct round *r)
 	const struct snap_group *lacks;
 	uint64_t bytes = 0;
 
+	r->k->survey_ns = now_ns(r) + SURVEY_NS; /* a reader that leaves meanwhile resets it */
 	collect_garbage(r);
 	for (const struct kv_snap *s = r->list.items; s < r->list.items + r->list.count; s++) {
 		if (s->state == KV_SNAP_DROPPING && !r->survey_err)
@@ -317,7 +322,11 @@ static void reconcile(struct round *r)
 		take(r, pending);
 	r->k->surveyed = r->list.version;
 	r->k->number = r->number;
-	r->k->survey_ns = r->survey_err || pending ? 0 : now_ns(r) + SURVEY_NS;
+	if (r->survey_err || pending)
+		r->k->survey_ns = 0;
+	/* Its cut would lift the bar against claims that a pending snapshot has set. */
+	if (kv__unnamed_is_asked(r->k) && (!pending || r->survey.patient))
+		kv__unnamed_take(r->k, &r->survey, r->number, r->survey_err);
 	kv__snap_survey_release(&r->survey);
 }
 
@@ -356,10 +365,26 @@ static void show_sites(struct round *r)
 		*shown = r->sites;
 }
 
+/* A reader that asks for an unnamed pin interrupts it. */
+static void await_work(const struct round *r, uint64_t wait_ns)
+{
+	struct kv_snap_keeper *k = r->k;
+	uint64_t version;
+	int err;
+
+	k->sleeper = fiber_self();
+	err = kv_snaps_watch(r->c, r->list.version, wait_ns, &version);
+	if (err && err != ERR_TIMEOUT)
+		(void)fiber_sleep(BACKOFF_NS);
+	if (!k->sleeper)
+		fiber_interrupt_clear();
+	k->sleeper = NULL;
+}
+
 void kv_snaps_keep(struct kv_client *c, struct kv_snap_keeper *k)
 {
 	struct round r = {.c = c, .k = k};
-	uint64_t wait_ns, version;
+	uint64_t wait_ns;
 	int err = kv__snaps_read(c, now_ns(&r) + SNAP_CALL_NS, &r.list, &r.head, &r.sites);
 
 	if (err || kv__sites_keep(c, k, &r.list, &r.sites)) {
@@ -370,9 +395,11 @@ void kv_snaps_keep(struct kv_client *c, struct kv_snap_keeper *k)
 	}
 	r.number = c->number;
 	wait_ns = r.sites.own.version || r.sites.followers.count ? MIRROR_NS : IDLE_NS;
-	wait_ns = count(&r) ? SOON_NS : wait_ns;
-	if (r.list.version || r.number) { /* else the store has never had a pin */
-		if (k->surveyed != r.list.version || k->number != r.number || now_ns(&r) >= k->survey_ns)
+	kv__unnamed_keep(c, k, &r.sites.own);
+	wait_ns = count(&r) || k->readers || k->spares ? SOON_NS : wait_ns;
+	if (r.list.version || r.number || k->readers) { /* else the store has never had a pin */
+		if (k->surveyed != r.list.version || k->number != r.number ||
+		    now_ns(&r) >= k->survey_ns || kv__unnamed_is_asked(k))
 			reconcile(&r);
 		wait_ns = k->survey_ns || r.sites.awaited ? wait_ns : BACKOFF_NS;
 	}
@@ -381,8 +408,6 @@ void kv_snaps_keep(struct kv_client *c, struct kv_snap_keeper *k)
 			move_to(&r, s, KV_SNAP_DROPPING, s->err, s->group);
 	kv__snaps_follow_schedule(c, &r.list, &r.head, &r.sites);
 	show_sites(&r);
-	err = kv_snaps_watch(c, r.list.version, wait_ns, &version);
-	if (err && err != ERR_TIMEOUT)
-		(void)fiber_sleep(BACKOFF_NS);
+	await_work(&r, wait_ns);
 	kv_snaps_release(&r.list);
 }

@@ -9,6 +9,7 @@
 #include "kv/client/client_internal.h"
 #include "kv/client/pusher.h"
 #include "kv/feed_wire.h"
+#include "kv/reserve_wire.h"
 #include "net/net.h"
 #include "txn/machine/tsm.h"
 
@@ -200,6 +201,18 @@ static int after_transport_error(struct attempt *a, int err)
 	return kv__pause(a->c, &a->backoff_ns, a->deadline_ns);
 }
 
+/* The leader has let the call wait, and limits that wait. */
+static int after_reservation(struct attempt *a)
+{
+	struct kv_client *c = a->c;
+
+	c->reservation_waits++;
+	c->leader[a->group] = a->node;
+	if (c->cfg.outwaits_claims)
+		a->deadline_ns = u64_max(a->deadline_ns, kv__deadline(c));
+	return env_mono_ns(c->cfg.env) >= a->deadline_ns ? ERR_TIMEOUT : 0;
+}
+
 /* After an envelope with an error. 0: try again; else final. A replica that stopped leading, or takes
  * part no more, gives up those who wait as well as those who come: the command may yet be executed. */
 static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
@@ -221,6 +234,8 @@ static int after_envelope_error(struct attempt *a, const struct kv_envelope *e)
 		break;
 	case ERR_BUSY:
 		a->pushes = false; /* the node may have lost a block, and could lose it again */
+		if (slice_eq(e->body, slice_str(KV_RESERVED)))
+			return after_reservation(a);
 		trace_move(&a->span, place_of(a, TRACE_QUEUE));
 		a->c->stats.retries++;
 		break;

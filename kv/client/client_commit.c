@@ -6,6 +6,7 @@
 #include "base/u64.h"
 #include "kv/client/client_cut.h"
 #include "kv/client/client_internal.h"
+#include "kv/reserve_wire.h"
 #include "txn/machine/tsm.h"
 
 #define BEAT_NS		(TSM_SILENCE_NS / 5)
@@ -375,6 +376,9 @@ static int attempt(struct kv_client *c, const struct txn_large *l, struct tsm_la
 		err = run(k);
 	*check_stuck = k->check_stuck;
 	kv__cut_release(&k->cut);
+	if (err == ERR_ABORTED)
+		kv__await_reservations(c, k->groups, k->group_count, id.age,
+				       &(uint64_t){kv__deadline(c)});
 	mem_free(k);
 	return err;
 }
@@ -392,18 +396,20 @@ static int yield_to_others(struct kv_client *c, uint64_t *yield_ns, uint64_t dea
 /* With half its age it is older than any request. Those lose less in a deadlock. */
 static int commit_in_pieces(struct kv_client *c, const struct txn_large *l, struct txn_result *r)
 {
-	struct tsm_large id = {.age = env_wall_ns(c->cfg.env) / 2};
+	struct tsm_large id = {.age = kv_is_ticket(l->m->age) ? l->m->age
+							      : env_wall_ns(c->cfg.env) / 2};
 	uint64_t backoff = BACKOFF_NS_MIN, yield_ns = CHECK_WAIT_NS, deadline = 0;
 	int err = kv__session_for_call(c, kv__deadline(c));
 
 	id.client = c->id;
 	while (!err) {
-		uint64_t version = c->layout.version;
+		uint64_t version = c->layout.version, waits = c->reservation_waits;
 		bool check_stuck = false;
 
 		txn_result_release(r);
 		err = attempt(c, l, id, r, &check_stuck);
-		deadline = deadline && err != ERR_WOULD_BLOCK ? deadline : kv__deadline(c);
+		if (!deadline || err == ERR_WOULD_BLOCK || c->reservation_waits != waits)
+			deadline = kv__deadline(c);
 		if (err == ERR_WRONG_SHARD)
 			err = kv__map_was_stale(c, version, &backoff, deadline);
 		else if (err == ERR_DEADLOCK && check_stuck)

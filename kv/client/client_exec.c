@@ -317,6 +317,16 @@ static bool needs_more_time(const struct kv_write *w, int status)
 	       env_mono_ns(cfg->env) + cfg->timeout_ns / 2 > w->deadline_ns && kv__claim_is_wanted(w);
 }
 
+/* A participant cannot let a PREPARE wait for a reservation, because other parts hold locks. */
+static void await_participants(struct kv_write *w)
+{
+	uint32_t groups[TXN_GROUPS_MAX];
+
+	for (uint32_t i = 1; i < w->part_count; i++)
+		groups[i - 1] = w->parts[i].group;
+	kv__await_reservations(w->c, groups, w->part_count - 1, w->age, &w->deadline_ns);
+}
+
 static int exec(struct kv_client *c, const struct txn_mini *m, uint64_t client,
 		uint64_t deadline_ns, struct txn_result *r)
 {
@@ -324,17 +334,22 @@ static int exec(struct kv_client *c, const struct txn_mini *m, uint64_t client,
 	struct kv_write w = {.c = c,
 			     .m = m,
 			     .client = client,
-			     .age = env_wall_ns(c->cfg.env),
+			     .age = m->age ? m->age : env_wall_ns(c->cfg.env),
 			     .deadline_ns = deadline_ns};
 	int err;
 
 	w.parts = mem_must_alloc(sizeof(*w.parts) * TXN_GROUPS_MAX);
 	for (;;) {
-		uint64_t version = c->layout.version;
+		uint64_t version = c->layout.version, waits = c->reservation_waits;
 
 		err = try_once(&w, r);
 		if (err)
 			break;
+		if (c->cfg.outwaits_claims && c->reservation_waits != waits)
+			w.deadline_ns = kv__deadline(c);
+		if (r->status == ERR_ABORTED && m->mut_count > 0 && w.part_count > 1)
+			await_participants(&w);
+		deadline_ns = w.deadline_ns;
 		if (needs_more_time(&w, r->status) && renewals++ < RENEWALS_MAX)
 			w.deadline_ns = deadline_ns = kv__deadline(c);
 		if (r->status == ERR_WRONG_SHARD)

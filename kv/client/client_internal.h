@@ -74,6 +74,7 @@ struct kv_client {
 	uint64_t refused_ns; /* since when nodes refuse this client, and no call has worked; or 0 */
 	uint64_t full_until_ns; /* till then ERR_NOSPACE is final at once */
 
+	uint64_t reservation_waits; /* answers that have said KV_RESERVED */
 	uint64_t subscribed_ns; /* when an answer last told of subscribers; or 0 */
 
 	uint64_t max_stale_ns; /* client_stale.c; 0: off */
@@ -258,6 +259,15 @@ bool kv__claims_trusted(const struct kv_client *c); /* can nobody else have thei
 int kv__claims_confirm(struct kv_client *c, uint64_t deadline_ns);
 bool kv__claim_is_wanted(const struct kv_write *w); /* any, in the groups of its last try */
 uint64_t kv__claim_of(const struct kv_client *c, struct slice key); /* its sequence; 0: none is held */
+
+/* ---- client_reserve.c ---- */
+struct kv_reserve_call;
+/* @answer: what follows the tag; may be NULL. ERR_LEVEL: the node knows no such calls. */
+int kv__reserve_call(struct kv_client *c, uint32_t group, const struct kv_reserve_call *q,
+		     uint64_t deadline_ns, struct buf *answer);
+/* After ERR_ABORTED: waits while reservations in @groups delay this client's write of @age. */
+void kv__await_reservations(struct kv_client *c, const uint32_t *groups, uint32_t count, uint64_t age,
+			    uint64_t *deadline_ns);
 
 /* ---- client_lock.c: see struct txn_executor ---- */
 int kv__lock(struct txn_executor *x, const struct txn_mini *m, struct txn_lock *lock);

@@ -123,7 +123,7 @@ int kv__lock(struct txn_executor *x, const struct txn_mini *m, struct txn_lock *
 	struct kv_client *c = container_of(x, struct kv_client, executor);
 	struct kv_write w = {.c = c,
 			     .m = m,
-			     .age = env_wall_ns(c->cfg.env),
+			     .age = m->age ? m->age : env_wall_ns(c->cfg.env),
 			     .deadline_ns = kv__deadline(c),
 			     .lock_only = true};
 	int err = m->err ? m->err : home_of(m, &w.home);
@@ -149,7 +149,7 @@ int kv__exec_locked(struct txn_executor *x, const struct txn_mini *m, const stru
 	struct kv_write w = {.c = c,
 			     .m = m,
 			     .client = c->id,
-			     .age = env_wall_ns(c->cfg.env),
+			     .age = m->age ? m->age : env_wall_ns(c->cfg.env),
 			     .deadline_ns = kv__deadline(c),
 			     .home = slice_of(lock->home, lock->home_len),
 			     .lock = lock->sequence};

@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "kv/node/node_internal.h"
+#include "kv/reserve_wire.h"
 #include "kv/site.h"
 
 static bool is_in_office(struct kv_node *n)
@@ -49,9 +50,24 @@ static void keep_main(struct kv_node *n, struct kv_client *c)
 	n->sessions.snapshots.credential = judge_credential;
 	while (is_in_office(n) && era == n->gate.era)
 		kv_snaps_keep(c, &n->sessions.snapshots);
+	kv_snap_keeper_release(&n->sessions.snapshots);
 	n->sessions.snapshots = (struct kv_snap_keeper){0};
 	kv_followers_release(&sites.followers);
 	kv__tend_soon(n);
+}
+
+void kv__unnamed_call(struct kv_node *n, const struct kv_caller *c, const struct kv_reserve_call *q)
+{
+	const struct kv_unnamed_call call = {q, c->pass, c->tenant, env_mono_ns(n->env)};
+	struct buf answer = BUF_INIT;
+	int err = is_in_office(n) && n->sessions.snapshots.sites ? 0 : ERR_NOT_LEADER;
+
+	enc_u64(&answer, KV_RESERVE_TAG);
+	if (!err)
+		err = kv_snap_keeper_call(&n->sessions.snapshots, &call, &answer);
+	buf_must(&answer);
+	kv__answer(n, c, err, kv__leader_of(n, 0), err ? (struct slice){0} : buf_slice(&answer));
+	buf_release(&answer);
 }
 
 void kv__snapshots_tend(struct kv_node *n)

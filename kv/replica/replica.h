@@ -193,6 +193,9 @@ void kv_replica_leased(struct kv_replica *r, const struct kv_caller *c, struct s
 void kv_replica_watch(struct kv_replica *r, const struct kv_caller *c, struct slice body,
 		      const struct kv_time *t);
 void kv_replica_forget(struct kv_replica *r, uint64_t conn); /* closed: its watches end, unanswered */
+struct kv_reserve_call;
+void kv_replica_reserve(struct kv_replica *r, const struct kv_caller *c, const struct kv_reserve_call *q,
+			const struct kv_time *t);
 /* CLOSE, FLOOR: answered when applied, without a reply of its own. */
 void kv_replica_admin(struct kv_replica *r, const struct kv_caller *c, struct slice command,
 		      const struct kv_time *t);

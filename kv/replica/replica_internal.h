@@ -145,6 +145,8 @@ struct kv_replica {
 	struct kv_ring *ring; /* while somebody subscribes */
 	uint64_t hints;	      /* that any ring has got */
 
+	struct reservations *reservations; /* replica_reserve.c; NULL: none */
+
 	/* leases: replica_lease.c */
 	struct kv_lessor *lessor; /* while leading */
 	uint64_t grants_max, quiet_until_ns;
@@ -233,6 +235,15 @@ void kv__read_fail_one(struct kv_replica *r, uint64_t token, int err);
  * returns. */
 void kv__read_watch(struct kv_replica *r, struct watch_key *k, struct slice part,
 		    const struct kv_time *t);
+
+/* ---- replica_reserve.c ---- */
+/* True: @command of a client must wait, and its caller gets an answer. */
+bool kv__reserve_delays(struct kv_replica *r, const struct kv_caller *c, struct slice command,
+			const struct kv_time *t);
+/* True: @command of the state machine is a PREPARE that must wait, and has got its vote. */
+bool kv__reserve_refuses(struct kv_replica *r, struct slice command, const struct kv_time *t);
+void kv__reserve_examine(struct kv_replica *r, const struct kv_time *t);
+void kv__reserve_fail(struct kv_replica *r, int err);
 
 /* ---- replica_space.c ---- */
 /* As io->admit. @repeats: its waiting twin has paid for all but one more entry. Adds to

@@ -1,5 +1,6 @@
 /* Finds out what the calls of a leader wait for at this moment. Changes nothing. */
 #include "kv/replica/replica_internal.h"
+#include "kv/replica/reservations.h"
 
 #define SILENT_NS (300 * NS_PER_MS) /* several heartbeats */
 
@@ -142,6 +143,16 @@ static void tell_machine_wait(const struct search *x, const struct tsm_wait *t)
 	x->fn(x->ctx, &w);
 }
 
+static void tell_reservation(void *search, const struct kv_caller *c, uint64_t holder)
+{
+	const struct search *x = search;
+	struct kv_waiter w = here(x, TRACE_RESERVATION);
+
+	w.caller = c;
+	w.place.holder = holder;
+	x->fn(x->ctx, &w);
+}
+
 void kv_replica_waiters(struct kv_replica *r, struct slice waits, uint64_t now_ns, kv_waiter_fn *fn,
 			void *ctx)
 {
@@ -153,6 +164,8 @@ void kv_replica_waiters(struct kv_replica *r, struct slice waits, uint64_t now_n
 	paxos_status(r->paxos, now_ns, &x.status);
 	search_commands(&x);
 	search_reads(&x);
+	if (r->reservations)
+		reservations_waiters(r->reservations, tell_reservation, &x);
 	for (size_t at = 0; at + sizeof(t) <= waits.len; at += sizeof(t)) {
 		memcpy(&t, waits.p + at, sizeof(t));
 		tell_machine_wait(&x, &t);

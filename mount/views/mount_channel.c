@@ -30,6 +30,8 @@ struct mount_channel {
 	uint64_t writer, owner;	       /* the processes that sent the last request, and "version" */
 	bool has_owner, owner_left;
 	bool closed;
+	bool by_ioctl; /* so the request may come through a read-only mount */
+	struct mount_tries tries;
 	LIST_ENTRY(mount_channel) link;
 };
 
@@ -105,6 +107,11 @@ static void put_conflict(void *ctx, const char *path, bool locked)
 	put(ctx, path, "conflict %s ", locked ? "locked" : "changed");
 }
 
+static void put_cause(void *ctx, enum fs_view_cause cause)
+{
+	put(ctx, mount__view_cause(cause), "cause ");
+}
+
 static void put_progress(void *ctx, uint64_t done, uint64_t total)
 {
 	struct mount_channel *c = ctx;
@@ -120,30 +127,41 @@ static void put_progress(void *ctx, uint64_t done, uint64_t total)
 
 static bool may_use(const struct mount_channel *c, const struct mount_view *v)
 {
-	return v->state != VIEW_ENDED && (c->who.uid == 0 || c->who.uid == v->uid);
+	return v->state != VIEW_ENDED && (c->who.uid == 0 || c->who.uid == v->uid) &&
+	       (v->read_only || !c->by_ioctl);
 }
 
-/* What follows the first words of the request; NULL if it begins otherwise. */
-static const char *after(const struct mount_channel *c, const char *words)
+/* What follows the first @word of @text; NULL if it begins otherwise. */
+static const char *after(const char *text, const char *word)
 {
-	size_t len = strlen(words);
+	size_t len = strlen(word);
 
-	if (strncmp(c->request, words, len) != 0 || (c->request[len] && c->request[len] != ' '))
+	if (strncmp(text, word, len) != 0 || (text[len] && text[len] != ' '))
 		return NULL;
-	return c->request + len + (c->request[len] == ' ');
+	return text + len + (text[len] == ' ');
 }
 
-static int begin(struct mount_channel *c, const char *label, bool held, struct msg *m)
+static int begin(struct mount_channel *c, enum mount_view_kind kind, const char *label, bool held,
+		 struct msg *m)
 {
 	static struct logger_limit limit;
 	struct mount_view *v;
-	int err = mount__view_begin(c->mount, &c->who, label, &v, m);
+	int err;
 
+	if (kind != VIEW_READ_ONLY && c->by_ioctl)
+		return mount__view_explain_begin(kind, ERR_READ_ONLY, m);
+	err = kind == VIEW_READ_ONLY ? 0 : mount__fence_admit(c->mount, c->who.pid, m);
+	if (err)
+		return err;
+	err = mount__view_begin(c->mount, &c->who, kind,
+				held ? &c->tries : &(struct mount_tries){0}, &v, m);
 	if (err == ERR_LIMIT)
 		logger_write_limited(&limit, 1, LOG_WARN_, "%s", m->text);
 	if (err)
 		return err;
+	snprintf(v->label, sizeof(v->label), "%s", label);
 	v->holder = held ? c : NULL;
+	v->tries = &c->tries;
 	v->pid = held ? (uint32_t)c->who.pid : 0;
 	put_view(c, v);
 	return 0;
@@ -228,7 +246,7 @@ static int touch(struct mount_view *v, struct msg *m)
 
 static int conclude(struct mount_channel *c, struct mount_view *v, bool commits, struct msg *m)
 {
-	const struct fs_view_report report = {put_conflict, put_progress, c};
+	const struct fs_view_report report = {put_conflict, put_progress, c, put_cause};
 	struct fs_view_stats s;
 	int err;
 
@@ -239,20 +257,35 @@ static int conclude(struct mount_channel *c, struct mount_view *v, bool commits,
 	return err;
 }
 
+/* Takes the last field away. */
+static bool cut_number(char *request, uint64_t *number)
+{
+	char *last = strrchr(request, ' '), *end;
+
+	if (!last || last == strchr(request, ' ') || last[1] < '0' || last[1] > '9')
+		return false;
+	*last = '\0';
+	*number = strtoull(last + 1, &end, 10);
+	return *end == '\0';
+}
+
 static int run_on_view(struct mount_channel *c, struct msg *m)
 {
-	enum { DIFF, REGROUPED, GROUPS, GUARD, VALIDATE, TOUCH, COMMIT, ABORT };
-	static const char *const verbs[] = {"diff",	"regrouped", "groups", "guard",
-					    "validate", "touch",     "commit", "abort"};
+	enum { DIFF, REGROUPED, GROUPS, GUARD, VALIDATE, TOUCH, EXPIRE, COMMIT, ABORT };
+	static const char *const verbs[] = {"diff",  "regrouped", "groups", "guard", "validate",
+					    "touch", "expire",	  "commit", "abort"};
 	const char *id = NULL;
 	struct mount_view *v;
+	uint64_t ns = 0;
 	size_t verb = 0;
 
-	while (verb < sizeof(verbs) / sizeof(verbs[0]) && !(id = after(c, verbs[verb])))
+	while (verb < sizeof(verbs) / sizeof(verbs[0]) && !(id = after(c->request, verbs[verb])))
 		verb++;
 	if (!id)
 		return msg_set(m, ERR_USAGE, "the mount does not know the request \"%.40s\"",
 			       c->request);
+	if (verb == EXPIRE && !cut_number(c->request, &ns))
+		return msg_set(m, ERR_INVAL, "\"expire\" needs an id and nanoseconds");
 	v = mount__view_named(c->mount, id);
 	if (!v || !may_use(c, v))
 		return msg_set(m, ERR_NOT_FOUND,
@@ -277,6 +310,7 @@ static int run_on_view(struct mount_channel *c, struct msg *m)
 		return v->alarm;
 	case VALIDATE: return conclude(c, v, false, m);
 	case TOUCH: return touch(v, m);
+	case EXPIRE: return mount__view_expire(v, ns);
 	case COMMIT: return conclude(c, v, true, m);
 	default: return mount__view_abort(v, m);
 	}
@@ -288,7 +322,7 @@ static int agree(struct mount_channel *c, const char *theirs, struct msg *m)
 
 	if (version == 0 || theirs[strspn(theirs, "0123456789")] != '\0')
 		return msg_set(m, ERR_INVAL, "\"%.40s\" is not a version", theirs);
-	c->has_owner = version >= 2;
+	c->has_owner = version >= 2 && !c->by_ioctl;
 	c->owner = c->writer;
 	put(c, "", "version %" PRIu64, version);
 	return 0;
@@ -296,20 +330,26 @@ static int agree(struct mount_channel *c, const char *theirs, struct msg *m)
 
 static int run(struct mount_channel *c, struct msg *m)
 {
-	const char *held = after(c, "begin held"), *kept = after(c, "begin kept");
-	const char *version = after(c, "version");
+	static const char *const kinds[] = {
+		[VIEW_PLAIN] = "begin", [VIEW_RESERVES] = "reserve", [VIEW_READ_ONLY] = "read-only"};
+	const char *version = after(c->request, "version"), *id = after(c->request, "commit");
+	const struct mount_view *v = id ? mount__view_named(c->mount, id) : NULL;
+	int err;
 
 	c->progress_ns = env_mono_ns(loop_env(c->mount->loop));
 	if (version)
 		return agree(c, version, m);
-	if (held || kept || after(c, "commit")) {
-		int err = mount__fence_admit(c->mount, c->who.pid, m);
+	for (enum mount_view_kind kind = VIEW_PLAIN; kind <= VIEW_READ_ONLY; kind++) {
+		const char *rest = after(c->request, kinds[kind]);
+		const char *held = rest ? after(rest, "held") : NULL;
+		const char *kept = rest ? after(rest, "kept") : NULL;
 
-		if (err)
-			return err;
+		if (held || kept)
+			return begin(c, kind, held ? held : kept, held != NULL, m);
 	}
-	if (held || kept)
-		return begin(c, held ? held : kept, held != NULL, m);
+	err = id && !(v && v->read_only) ? mount__fence_admit(c->mount, c->who.pid, m) : 0;
+	if (err)
+		return err;
 	return strcmp(c->request, "list") == 0 ? list(c) : run_on_view(c, m);
 }
 
@@ -389,7 +429,7 @@ int mount__channel_open(struct mount *mt, const struct fuse_ctx *who, struct mou
 	return 0;
 }
 
-int mount__channel_write(struct mount_channel *c, uint32_t pid, uint64_t process,
+int mount__channel_write(struct mount_channel *c, uint32_t pid, uint64_t process, bool by_ioctl,
 			 struct slice request)
 {
 	if (request.len == 0 || request.len > CONTROL_READ_MIN ||
@@ -400,6 +440,7 @@ int mount__channel_write(struct mount_channel *c, uint32_t pid, uint64_t process
 	c->request = mem_must_dup(request.p, request.len);
 	c->who.pid = (pid_t)pid;
 	c->writer = process;
+	c->by_ioctl = by_ioctl;
 	if (c->worker)
 		fiber_wake(c->worker);
 	return 0;

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/ioctl.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -268,11 +269,26 @@ static void write_channel(const struct mount_request *r)
 {
 	const struct fuse_write_in *in = body_of(r);
 	const struct fuse_write_out out = {.size = in->size};
-	int errnum = in->write_flags & FUSE_WRITE_CACHE
-			     ? EINVAL
-			     : mount__channel_write(channel_of(r, in->fh), head_of(r)->pid,
-						    in->lock_owner, slice_of(in + 1, in->size));
+	int errnum =
+		in->write_flags & FUSE_WRITE_CACHE
+			? EINVAL
+			: mount__channel_write(channel_of(r, in->fh), head_of(r)->pid,
+					       in->lock_owner, false, slice_of(in + 1, in->size));
 
+	(void)send_reply(r, errnum, &out, sizeof(out));
+}
+
+static void ioctl_channel(const struct mount_request *r)
+{
+	const struct fuse_ioctl_in *in = body_of(r);
+	const struct fuse_ioctl_out out = {0};
+	const char *request = (const char *)(in + 1);
+	int errnum = ENOTTY;
+
+	if (in->cmd == CONTROL_IOCTL && in->in_size == CONTROL_IOCTL_SIZE)
+		errnum = mount__channel_write(
+			channel_of(r, in->fh), head_of(r)->pid, 0, true,
+			slice_of(request, strnlen(request, in->in_size - 1) + 1));
 	(void)send_reply(r, errnum, &out, sizeof(out));
 }
 
@@ -319,9 +335,10 @@ static int errno_of(uint32_t opcode)
 /* A channel does not outlive a crash. */
 static bool uses_lost_channel(const struct mount_request *r)
 {
-	const struct fuse_read_in *in = body_of(r); /* a WRITE begins alike */
+	const struct fuse_read_in *in = body_of(r); /* the others begin alike */
+	uint32_t opcode = head_of(r)->opcode;
 
-	return (head_of(r)->opcode == FUSE_READ || head_of(r)->opcode == FUSE_WRITE) &&
+	return (opcode == FUSE_READ || opcode == FUSE_WRITE || opcode == FUSE_IOCTL) &&
 	       !channel_of(r, in->fh);
 }
 
@@ -346,6 +363,7 @@ void mount__control_serve(struct mount_request *r)
 	case FUSE_OPEN: open_channel(r); break;
 	case FUSE_READ: read_channel(r); break;
 	case FUSE_WRITE: write_channel(r); break;
+	case FUSE_IOCTL: ioctl_channel(r); break;
 	case FUSE_FLUSH: flush_channel(r); break;
 	case FUSE_RELEASE:
 		close_channel(r, ((const struct fuse_release_in *)body_of(r))->fh);

@@ -276,6 +276,8 @@ enum mount_route mount__route(struct mount_request *r, int *errnum)
 		*errnum = mount__queue_syncfs(r);
 		return ROUTE_REFUSED;
 	}
+	if (h->opcode == FUSE_IOCTL && h->nodeid == NODE_CHANNEL)
+		return ROUTE_CONTROL;
 	if (p.unknown) { /* a newer libfuse would serve it; the kernel falls back on an older request */
 		*errnum = ENOSYS;
 		return ROUTE_REFUSED;

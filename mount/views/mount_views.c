@@ -1,4 +1,4 @@
-/* The life of a view, the limits of its user, and the texts that tell the user how it went.
+/* The life of a view, and the limits of its user.
  *
  *     begin --> OPEN --commit--> COMMITTING --> ENDED --> no uses --> invalidated --> freed
  *                | ^                 |            ^
@@ -15,6 +15,8 @@
 #include "base/err.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/proc.h"
+#include "base/u64.h"
 #include "mount/mount_ids.h"
 #include "mount/cache/mount_late.h"
 #include "mount/cache/mount_pages.h"
@@ -23,7 +25,6 @@
 #define RELEASE_NS	 NS_PER_S /* close(2) does not wait for its RELEASE, so a commit does */
 #define HURRY_AGAIN_NS	 (100 * NS_PER_MS)
 #define CHECK_STEP_BYTES (256u << 10) /* of growth between two sums of a user's memory */
-#define UNCHANGED	 "; nothing has changed"
 
 static uint64_t now_ns(const struct mount *mt)
 {
@@ -68,80 +69,6 @@ struct mount_view *mount__view_named(struct mount *mt, const char *id)
 
 /* ---- texts ---- */
 
-static int explain_limit(const struct mount_view *v, struct msg *m)
-{
-	uint32_t mib = v->mount->cfg->options->txn_memory_mib;
-
-	if (v->over_limit)
-		return msg_set(m, ERR_LIMIT,
-			       "the transactions of user %u together need more than %u MiB of the "
-			       "mount's memory" UNCHANGED ": run fewer at once, or raise the mount "
-			       "option txn_memory",
-			       v->uid, USER_MEMORY_VIEWS * mib);
-	if (stats_of(v).too_large)
-		return msg_set(m, ERR_LIMIT,
-			       "the transaction needs more than the %u MiB of one commit" UNCHANGED
-			       ": split it, or replace large files instead of overwriting them",
-			       TXN_LARGE_BYTES_MAX >> 20);
-	if (stats_of(v).doomed == ERR_LIMIT)
-		return msg_set(m, ERR_LIMIT,
-			       "the transaction needs more than %u MiB of the mount's memory" UNCHANGED
-			       ": split it, or raise the mount option txn_memory",
-			       mib);
-	return msg_set(m, ERR_LIMIT,
-		       "the transaction is too large for the store, which takes %u MiB in one commit, "
-		       "and less while other large commits run" UNCHANGED ": split it",
-		       TXN_LARGE_BYTES_MAX >> 20);
-}
-
-static const char *text_of(int err)
-{
-	switch (err) {
-	case ERR_CONFLICT:
-		return "others have changed or locked files that the transaction used" UNCHANGED
-		       ": run it again";
-	case ERR_QUOTA:
-		return "the transaction adds to a volume that has reached its quota" UNCHANGED
-		       ": see `paxfs volume ls`";
-	case ERR_NOSPACE:
-		return "the store has no space for the transaction" UNCHANGED
-		       ": free some space, and run it again";
-	case ERR_SESSION:
-		return "the store closed the mount's session during the transaction" UNCHANGED
-		       ": run it again";
-	case ERR_OUTCOME:
-		return "the store did not confirm the commit, so either all changes were made or none: "
-		       "check the files before you run the transaction again";
-	case ERR_TIMEOUT:
-		return "the store did not answer within the mount's timeout" UNCHANGED
-		       ": see `paxfs status`, and run the transaction again";
-	case ERR_CANCELED:
-	case ERR_INTERRUPTED: return "the transaction was interrupted" UNCHANGED;
-	default: return NULL;
-	}
-}
-
-static int explain(const struct mount_view *v, int err, struct msg *m)
-{
-	if (err == 0)
-		return 0;
-	if (err == ERR_LIMIT)
-		return explain_limit(v, m);
-	if (err == ERR_CANCELED && v->alarm == err)
-		return msg_set(m, err,
-			       "`paxfs txn abort` or a forced upgrade of the mount has aborted "
-			       "the transaction" UNCHANGED);
-	if (err == ERR_LEVEL)
-		return msg_set(m, err,
-			       "the transaction is too large for a group that has not reached its level "
-			       "(%u changed keys, %u checks, %u groups, %u MiB)" UNCHANGED
-			       ": see `paxfs upgrade`, or split the transaction",
-			       TXN_MUTS_MAX, TXN_CONDS_MAX, TXN_GROUPS_MAX, COMMAND_SIZE_MAX >> 20);
-	if (text_of(err))
-		return msg_set(m, err, "%s", text_of(err));
-	return msg_set(m, err, "the transaction failed (%s)" UNCHANGED, err_text(err));
-}
-
 int mount__view_busy(const struct mount_view *v, struct msg *m)
 {
 	return msg_set(m, ERR_BUSY, "transaction %" PRIu64 " is committing: wait for the result", v->id);
@@ -155,7 +82,7 @@ static void log_failure(struct mount_view *v, int err)
 	if (v->doom_logged)
 		return;
 	v->doom_logged = true;
-	(void)explain(v, err, &m);
+	(void)mount__view_explain(v, err, &m);
 	logger_write_limited(&limit, 20, err == ERR_CONFLICT ? LOG_INFO_ : LOG_WARN_,
 			     "transaction %" PRIu64 " of user %u: %s", v->id, v->uid, m.text);
 }
@@ -212,12 +139,43 @@ void mount__view_await_uses(struct mount_view *v)
 
 /* ---- beginning and end ---- */
 
-int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *label,
-		      struct mount_view **out, struct msg *m)
+/* A first try that has only read may have lost before its first change. So a pin comes only after
+ * reservations have failed, as they do for files that the user may not write. */
+static int open_view(struct mount *mt, const struct fuse_ctx *who, enum mount_view_kind kind,
+		     const struct mount_tries *tries, struct fs_view **out)
+{
+	struct fs_view_options o = {.bytes_max = (uint64_t)mt->cfg->options->txn_memory_mib << 20,
+				    .top = mt->top};
+	struct fs_view_reserver by = {.ticket = tries->ticket,
+				      .gave_way = tries->gave_way,
+				      .cred = {who->uid, who->gid},
+				      .pid = (uint32_t)who->pid};
+	struct buf groups = BUF_INIT;
+	struct proc_status p;
+	int err;
+
+	if (kind == VIEW_READ_ONLY || (tries->ticket && !tries->has_changed)) {
+		o.mode = kind == VIEW_READ_ONLY ? FS_VIEW_READ_ONLY : FS_VIEW_PINNED;
+		err = fs_view_begin(mt->fs, &o, out);
+		if (!err || kind == VIEW_READ_ONLY)
+			return err;
+		o.mode = FS_VIEW_LIVE;
+	}
+	o.reserver = kind == VIEW_RESERVES || tries->lost ? &by : NULL;
+	if (o.reserver && who->uid != 0 && proc_status(who->pid, &p, &groups) == PROC_SEEN &&
+	    p.uid == who->uid) {
+		by.groups = (const void *)groups.data;
+		by.group_count = (uint32_t)(groups.len / sizeof(*by.groups));
+	}
+	err = fs_view_begin(mt->fs, &o, out);
+	buf_release(&groups);
+	return err;
+}
+
+int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, enum mount_view_kind kind,
+		      const struct mount_tries *tries, struct mount_view **out, struct msg *m)
 {
 	const struct mount_options *o = mt->cfg->options;
-	struct fs_view_options options = {.bytes_max = (uint64_t)o->txn_memory_mib << 20,
-					  .top = mt->top};
 	const struct fuse_ctx stored = mount__ids_as_stored(mt, *who);
 	struct fs_view *view;
 	struct mount_view *v;
@@ -228,11 +186,9 @@ int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *
 		return msg_set(m, ERR_UNSUPPORTED,
 			       "a commit could not see the file locks of this mount: use a mount "
 			       "without the option locallocks");
-	err = fs_view_begin(mt->fs, &options, &view); /* may wait, so the count comes after it */
-	if (err == ERR_READ_ONLY)
-		return msg_set(m, err, "the mount is read-only: use a mount that can write");
+	err = open_view(mt, who, kind, tries, &view); /* may wait, so the count comes after it */
 	if (err)
-		return msg_set(m, err, "cannot begin a transaction: %s", err_text(err));
+		return mount__view_explain_begin(kind, err, m);
 	TAILQ_FOREACH(v, &mt->views->all, link)
 		count += v->uid == who->uid;
 	if (count >= o->txn_max) {
@@ -249,9 +205,9 @@ int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *
 				 .uid = who->uid,
 				 .owner = stored.uid,
 				 .gid = stored.gid,
+				 .read_only = kind == VIEW_READ_ONLY,
 				 .view = view,
 				 .fs = fs_view_fs(view)};
-	snprintf(v->label, sizeof(v->label), "%s", label);
 	mt->state->head->last_view = v->id;
 	mount__slot_take(v);
 	TAILQ_INSERT_TAIL(&mt->views->all, v, link);
@@ -260,12 +216,27 @@ int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *
 	return 0;
 }
 
+static void note_try(const struct mount_view *v, bool lost)
+{
+	struct fs_view_stats s = stats_of(v);
+	struct mount_tries *t = v->tries;
+
+	if (lost)
+		*t = (struct mount_tries){true, t->has_changed || !s.only_read,
+					  s.ticket ? s.gave_way : t->gave_way,
+					  s.ticket ? s.ticket : t->ticket};
+	else
+		*t = (struct mount_tries){0};
+}
+
 static void end(struct mount_view *v, enum digest_txn outcome)
 {
 	struct mount *mt = v->mount;
 	struct mount_views *all = mt->views;
 	char name[24];
 
+	if (v->holder)
+		note_try(v, outcome == DIGEST_TXN_CONFLICTS);
 	v->state = VIEW_ENDED;
 	v->holder = NULL;
 	fiber_cond_broadcast(&all->ended);
@@ -303,6 +274,49 @@ int mount__view_abort(struct mount_view *v, struct msg *m)
 	return 0;
 }
 
+struct expiry {
+	struct mount *mount;
+	uint64_t id;
+};
+
+/* A commit that gives EBUSY leaves its view open, so the wait goes on behind the deadline. */
+static void expiry_main(void *arg)
+{
+	const struct expiry e = *(struct expiry *)arg;
+	struct mount_view *v;
+
+	mem_free(arg);
+	while (!e.mount->stopping && (v = mount__view_find(e.mount, e.id)) != NULL) {
+		uint64_t now = now_ns(e.mount);
+
+		if (now >= v->expiry_ns && v->state == VIEW_OPEN) {
+			log_info("transaction %" PRIu64 " of user %u has expired", v->id, v->uid);
+			(void)mount__view_abort(v, NULL);
+			continue;
+		}
+		fiber_interrupt_clear();
+		(void)fiber_cond_wait(&e.mount->views->ended,
+				      now < v->expiry_ns ? v->expiry_ns : now + HURRY_AGAIN_NS);
+	}
+}
+
+int mount__view_expire(struct mount_view *v, uint64_t after_ns)
+{
+	struct mount *mt = v->mount;
+	struct expiry *e =
+		v->expiry_ns ? NULL : mem_must_dup(&(struct expiry){mt, v->id}, sizeof(*e));
+	int err = e ? fiber_group_start(&mt->views->workers, loop_fibers(mt->loop), expiry_main, e)
+		    : 0;
+
+	if (err) {
+		mem_free(e);
+		return err;
+	}
+	v->expiry_ns = now_ns(mt) + u64_min(after_ns, INT64_MAX);
+	fiber_cond_broadcast(&mt->views->ended);
+	return 0;
+}
+
 /* A reason not to commit that fs/view does not know. */
 static int refusal(const struct mount_view *v)
 {
@@ -317,7 +331,7 @@ int mount__view_validate(struct mount_view *v, const struct fs_view_report *r, s
 	if (v->state != VIEW_OPEN)
 		return mount__view_busy(v, m);
 	mount__view_use(v, &use);
-	err = explain(v, refusal(v) ? refusal(v) : fs_view_validate(v->view, r), m);
+	err = mount__view_explain(v, refusal(v) ? refusal(v) : fs_view_validate(v->view, r), m);
 	v->conflicted |= err == ERR_CONFLICT;
 	mount__view_done(v, &use);
 	return err;
@@ -371,7 +385,7 @@ int mount__view_commit(struct mount_view *v, const struct fs_view_report *r, str
 			       "use it, and commit again",
 			       n, n == 1 ? "file is" : "files are");
 	}
-	err = explain(v, err == ERR_BUSY ? ERR_CANCELED : err, m);
+	err = mount__view_explain(v, err == ERR_BUSY ? ERR_CANCELED : err, m);
 	if (!mt->stopping)
 		fiber_interrupt_clear();
 	if (err == 0 || err == ERR_OUTCOME)
@@ -443,6 +457,7 @@ void mount__views_stop(struct mount *mt)
 
 	env_timer_set(loop_env(mt->loop), &h.timer, late_ns);
 	mount__channels_close(mt);
+	fiber_cond_broadcast(&mt->views->ended); /* for expiry_main */
 	fiber_group_join(&mt->views->workers);
 	mount__snapshots_stop(mt);
 	while ((v = TAILQ_FIRST(&mt->views->all)) != NULL) {

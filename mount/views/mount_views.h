@@ -60,6 +60,15 @@ struct mount_slot {
 
 enum mount_view_state { VIEW_OPEN, VIEW_COMMITTING, VIEW_ENDED };
 
+struct mount_tries { /* what a channel knows of the earlier tries of its transaction */
+	bool lost;
+	bool has_changed; /* one has tried a change or a lock */
+	uint32_t gave_way;
+	uint64_t ticket; /* not 0: one had reservations */
+};
+
+enum mount_view_kind { VIEW_PLAIN, VIEW_RESERVES, VIEW_READ_ONLY };
+
 struct mount_view {
 	struct mount *mount;
 	struct mount_snapshot *snapshot; /* that it is part of; NULL: it is a transaction */
@@ -69,7 +78,10 @@ struct mount_view {
 	enum mount_view_state state;
 	uint32_t owner;		      /* of its directory, as `gid` is; may be mapped */
 	struct mount_channel *holder; /* or NULL */
+	struct mount_tries *tries;    /* of that holder */
+	bool read_only;
 	bool abandoned;		      /* by its holder, during a commit */
+	uint64_t expiry_ns;	      /* or 0 */
 	bool over_limit;	      /* of its user's memory */
 	bool conflicted;	      /* a validation has said so */
 	bool doom_logged;
@@ -189,13 +201,19 @@ void mount__view_done(struct mount_view *v, struct mount_view_use *u);
 void mount__view_await_uses(struct mount_view *v); /* at its end */
 
 /* These: from a fiber; @m gets the text for the user. */
-int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, const char *label,
-		      struct mount_view **out, struct msg *m);
+int mount__view_begin(struct mount *mt, const struct fuse_ctx *who, enum mount_view_kind kind,
+		      const struct mount_tries *tries, struct mount_view **out, struct msg *m);
+int mount__view_expire(struct mount_view *v, uint64_t after_ns);
 int mount__view_validate(struct mount_view *v, const struct fs_view_report *r, struct msg *m);
 int mount__view_busy(const struct mount_view *v, struct msg *m); /* the refusal during a commit */
 /* Both free @v, unless they return ERR_BUSY. */
 int mount__view_commit(struct mount_view *v, const struct fs_view_report *r, struct msg *m);
 int mount__view_abort(struct mount_view *v, struct msg *m); /* waits, unless `guarded` is off */
+
+/* ---- mount_view_texts.c: for the user; the first two return @err ---- */
+int mount__view_explain(const struct mount_view *v, int err, struct msg *m);
+int mount__view_explain_begin(enum mount_view_kind kind, int err, struct msg *m);
+const char *mount__view_cause(enum fs_view_cause cause); /* the fields of the record "cause" */
 
 /* ---- mount_guard.c: from a fiber; all may wait ---- */
 /* Before a request of @v, which may be NULL, gets @errnum. Returns the answer. @v may be gone by
@@ -249,8 +267,8 @@ static inline bool mount__view_hides_privileges(const struct mount_view *v)
 
 /* ---- mount_channel.c: control_protocol.h. Errors are positive errno values. ---- */
 int mount__channel_open(struct mount *mt, const struct fuse_ctx *who, struct mount_channel **out);
-/* @process: the kernel's lock owner, which all threads share. */
-int mount__channel_write(struct mount_channel *c, uint32_t pid, uint64_t process,
+/* @process: the kernel's lock owner, which all threads share. An ioctl does not tell it. */
+int mount__channel_write(struct mount_channel *c, uint32_t pid, uint64_t process, bool by_ioctl,
 			 struct slice request);
 void mount__channel_flush(struct mount_channel *c,
 			  uint64_t process); /* it has closed a descriptor */

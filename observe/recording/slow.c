@@ -24,6 +24,7 @@ static const struct {
 	[TRACE_FILE_LOCK] = {"file_lock", "file lock of H"},
 	[TRACE_TRANSACTION_LOCK] = {"transaction_lock", "transaction lock of H"},
 	[TRACE_CLAIM] = {"claim", "claim of H"},
+	[TRACE_RESERVATION] = {"reservation", "reservation of H"},
 	[TRACE_LEASE] = {"lease", "lease of H"},
 	[TRACE_DISK] = {"disk", "disk of N"},
 	[TRACE_FOLLOWERS] = {"followers", "the followers of G"},

@@ -7,7 +7,7 @@ failed=0
 
 for lint in "$here"/*.sh; do
 	name=$(basename "$lint" .sh)
-	case $name in run | common | analyse) continue ;; esac # analyse: make lint-c
+	case $name in run | common | analyse | scripts) continue ;; esac # make lint-c, make lint-scripts
 	if out=$("$lint" 2>&1); then
 		echo "ok   lint $name"
 		[ -z "$out" ] || echo "$out"

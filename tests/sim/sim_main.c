@@ -439,6 +439,8 @@ static void add(struct totals *t, const struct sim_result *r)
 	s->views.conflicts += r->views.conflicts;
 	s->views.unknown += r->views.unknown;
 	s->views.validated += r->views.validated;
+	s->views.reserving += r->views.reserving;
+	s->views.pinned += r->views.pinned;
 	s->close.buffered += r->close.buffered;
 	s->close.acked += r->close.acked;
 	s->close.flushes += r->close.flushes;
@@ -624,11 +626,13 @@ static void print_totals(const struct totals *t, double took)
 	       (unsigned long long)s->fs_failed, (unsigned long long)s->fs_unknown,
 	       (unsigned long long)s->fs_judged);
 	if (s->views.committed)
-		printf("views: committed %llu (with staged data %llu, in pieces %llu), conflicts %llu, "
-		       "unknown %llu, validated %llu\n",
+		printf("views: committed %llu (with staged data %llu, in pieces %llu, with "
+		       "reservations %llu, read-only %llu), conflicts %llu, unknown %llu, validated %llu\n",
 		       (unsigned long long)s->views.committed, (unsigned long long)s->views.staged,
-		       (unsigned long long)s->views.pieces, (unsigned long long)s->views.conflicts,
-		       (unsigned long long)s->views.unknown, (unsigned long long)s->views.validated);
+		       (unsigned long long)s->views.pieces, (unsigned long long)s->views.reserving,
+		       (unsigned long long)s->views.pinned, (unsigned long long)s->views.conflicts,
+		       (unsigned long long)s->views.unknown,
+		       (unsigned long long)s->views.validated);
 	if (s->close.buffered)
 		printf("cache=close: changes taken %llu, acknowledged %llu; flushes %llu, failed %llu\n",
 		       (unsigned long long)s->close.buffered, (unsigned long long)s->close.acked,

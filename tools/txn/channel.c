@@ -17,7 +17,7 @@ int channel_open_second(struct channel *second, const struct channel *c)
 	int fd;
 
 	snprintf(path, sizeof(path), "/proc/self/fd/%d", c->fd);
-	fd = open(path, O_RDWR | O_CLOEXEC);
+	fd = open(path, (c->by_ioctl ? O_RDONLY : O_RDWR) | O_CLOEXEC);
 	return fd < 0 ? ERR_IO : channel_start(second, fd, c->place);
 }
 
@@ -52,13 +52,9 @@ static bool gives_up(const struct channel *c, struct channel_request *r)
 int channel_open(struct channel *c, const struct mount_table *t)
 {
 	char *path = mem_must_printf("%s/" CONTROL_FILE, t->control);
-	int err, fd = channel_open_fd(AT_FDCWD, path, O_RDWR);
+	int err, fd = channel_open_file(AT_FDCWD, path);
 
-	if (fd == -EROFS)
-		err = msg_set(&c->why, ERR_READ_ONLY,
-			      "the mount on %s is read-only, so it has no transactions",
-			      t->whole->place);
-	else if (fd < 0)
+	if (fd < 0)
 		err = msg_set(&c->why, ERR_IO, "%s: %s", path, strerror(-fd));
 	else
 		err = channel_start(c, fd, t->whole->place);

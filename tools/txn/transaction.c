@@ -28,7 +28,7 @@ void transaction_release(struct transaction *t)
 int transaction_begin(struct transaction *t, bool held, const char *label)
 {
 	char id[CHANNEL_ID_SIZE];
-	int err = channel_begin(&t->channel, held, label, id);
+	int err = channel_begin(&t->channel, t->mode, held, label, id);
 
 	mem_free(t->id);
 	t->id = err ? NULL : mem_must_strdup(id);
@@ -193,7 +193,7 @@ int transaction_check_groups(struct transaction *t)
 	struct lost_groups l = {.count = 0};
 	int err;
 
-	if (geteuid() == 0)
+	if (geteuid() == 0 || t->mode == CHANNEL_READ_ONLY)
 		return 0;
 	err = channel_ask(&t->channel, "regrouped", t->id, on_group, &l);
 	if (!err && l.refusal.text[0])
@@ -236,12 +236,12 @@ static void tell_conflicts(const struct transaction *t)
 	}
 	if (n >= FS_VIEW_CONFLICTS_MAX)
 		fputs("  and perhaps more\n", stderr);
-	if (t->only_read)
-		cli_error(0,
-			  "the transaction has only read, and a snapshot never conflicts: run `paxfs "
-			  "snapshot create NAME` as an admin, and read %s/snapshots/NAME "
-			  "(docs/use/transactions.md#read-many-files-as-of-one-moment)",
-			  t->mounts.control);
+	if (t->channel.cause.text[0])
+		cli_error(0, "%s", t->channel.cause.text);
+	else if (t->only_read)
+		cli_error(0, "if the command only reads, use --read-only; else use --retry 3");
+	else if (t->attempts == 1 && t->mode == CHANNEL_PLAIN)
+		cli_error(0, "with --retry 3, the next try would make other writers wait");
 }
 
 static void print_result(const struct transaction *t, int err, const char *outcome, int status)
@@ -254,6 +254,8 @@ static void print_result(const struct transaction *t, int err, const char *outco
 		json_put_text(o, "error", t->channel.why.text);
 	if (err == ERR_CONFLICT)
 		json_object_set(o, "conflicts", t->conflicts);
+	if (err == ERR_CONFLICT && t->channel.cause.text[0])
+		json_put_text(o, "cause", t->channel.cause.text);
 	if (!err && t->changes)
 		json_object_set(o, "changes", t->changes);
 	json_print(o, JSON_COMPACT);

@@ -16,6 +16,7 @@ struct transaction {
 	struct mount_table mounts;
 	struct channel channel;
 	char *id; /* of the view; owned */
+	enum channel_mode mode;
 	bool json, quiet, touch;
 	uint64_t wait_ns;  /* for the command's descendants; UINT64_MAX: no limit */
 	unsigned attempts; /* runs of the command; 0: there is none */

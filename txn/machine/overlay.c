@@ -553,17 +553,6 @@ int txn_overlay_step(struct txn_overlay *o, const struct txn_mini *m, uint64_t n
 	return err;
 }
 
-int txn_overlay_exec(struct txn_overlay *o, const struct txn_mini *m, uint64_t now_ns,
-		     struct txn_result *r)
-{
-	int err;
-
-	do
-		err = txn_overlay_step(o, m, now_ns, r);
-	while (err == 1);
-	return err;
-}
-
 /* ---- the commit ---- */
 
 void txn_overlay_if_entry(struct txn_mini *m, const struct txn_entry *e)

@@ -55,12 +55,9 @@ struct txn_overlay_owner {
 struct txn_overlay *txn_overlay_new(const struct txn_overlay_owner *owner);
 void txn_overlay_free(struct txn_overlay *o); /* takes NULL */
 
-/* As txn_exec; it blocks only before it executes. The stamp is at least @now_ns, and above all
- * versions so far. ERR_CONFLICT: an unloaded key is gone. After ERR_NOMEM the overlay may stay
- * unusable. */
-int txn_overlay_exec(struct txn_overlay *o, const struct txn_mini *m, uint64_t now_ns,
-		     struct txn_result *r);
-/* One round of that. 1: it has only fetched. */
+/* As txn_exec, without blocking; or 1: it has only fetched, and must be called again. The stamp is at
+ * least @now_ns, and above all versions so far. ERR_CONFLICT: an unloaded key is gone. After
+ * ERR_NOMEM the overlay may stay unusable. */
 int txn_overlay_step(struct txn_overlay *o, const struct txn_mini *m, uint64_t now_ns,
 		     struct txn_result *r);
 /* Fetches a few GETs and scans, with references within their place. Returns as the owner's fetch. */

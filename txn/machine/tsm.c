@@ -119,6 +119,7 @@ void tsm_close(struct tsm *t)
 	txn__changes_drop(t);
 	txn__part_release(&t->part);
 	txn__pins_release(t);
+	mem_free(t->deleted_names);
 	txn__usage_forget(t);
 	buf_release(&t->moves.position);
 	mem_free(t->claims.items);

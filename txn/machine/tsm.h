@@ -115,6 +115,14 @@ bool tsm_command_only_forgets(struct slice command); /* END and FORGET: they fre
  * are borrowed for the call. FREEZE counts as a write of all keys. */
 typedef void tsm_mutations_fn(void *ctx, uint64_t client, const struct txn_mut *muts, uint32_t count);
 void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx);
+struct tsm_writer {
+	uint64_t client, age;
+	const struct txn_mut *muts; /* borrowed */
+	uint32_t mut_count;
+};
+/* The same for a write that can wait: one of a session, without claims and earlier locks. */
+typedef void tsm_writer_fn(void *ctx, const struct tsm_writer *w);
+void tsm_command_writer(struct slice command, tsm_writer_fn *fn, void *ctx);
 uint64_t tsm_prepare_sequence(struct slice command); /* of its transaction; 0: it is no PREPARE */
 
 /* Of a client's command; slices point into it. Those of large commits look like requests that lock and
@@ -145,7 +153,7 @@ struct tsm_reach { /* what the answer to a read can tell */
 		TSM_REACH_STORE,  /* anything; or the read is malformed */
 		TSM_REACH_PART,	  /* what `part` names, now or at a pin */
 		TSM_REACH_VOLUME, /* only of `volume` */
-		TSM_REACH_LISTS,  /* the group's claims, or its pins */
+		TSM_REACH_LISTS,  /* the group's claims, its pins, or its clock */
 	} kind;
 	struct slice part;
 	uint32_t volume;
@@ -209,6 +217,8 @@ enum tsm_pin_op {
 	/* Level 6: raises the group's seal to `id`, with the writer `number`. The stamp is the seal that
 	 * the group has. ERR_WOULD_BLOCK: it has this one, but claims or older writes remain. */
 	TSM_PIN_SEAL,
+
+	TSM_PIN_HOLD_CLAIMED, /* Level 9: as HOLD, but claims stay, and nobody asks for them */
 };
 
 /* A seal is generation * TSM_SEAL_MODES + mode (docs/internals/sites.md). */
@@ -222,6 +232,7 @@ struct tsm_pin_command {
 };
 void tsm_command_pin(struct buf *out, const struct tsm_pin_command *c);
 bool tsm_command_is_seal(struct slice command);
+bool tsm_command_holds_claimed(struct slice command);
 bool tsm_read_is_pinned(struct slice body); /* it shows no live value, and waits for nobody */
 bool tsm_command_is_pin(struct slice command); /* it needs level 3 */
 
@@ -321,7 +332,7 @@ int tsm_holdings_decode(struct slice reply, struct tsm_holdings *out); /* ERR_PR
 #define TSM_BAR_MS_MAX	  3000u
 #define TSM_POLL_NS	  (200ull * 1000 * 1000) /* the longest wait of a poll */
 #define TSM_NONE_WANTED	  1u			 /* the digest of claims that nobody waits for */
-#define TSM_CLAIM_WATCHED ERR_CANCELED /* from the driver: the claim exists, but must not be used */
+#define TSM_CLAIM_WATCHED ERR_CANCELED /* from the driver: the claim may exist, and must not be used */
 
 /* Replies are for tsm_reply_head. ERR_BUSY: another has claimed the place. ERR_WOULD_BLOCK: it has
  * locks. ERR_ABORTED: claims are barred. A release has a later @sequence of its own, and never fails. */

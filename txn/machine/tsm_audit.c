@@ -109,7 +109,7 @@ static void audit_claims(const struct tsm *t, struct tsm *mut)
 	const struct claims *s = &t->claims;
 	uint8_t bytes[2];
 
-	CHECK(s->count == 0 || t->pins.hold == HOLD_FREE);
+	CHECK(s->count == 0 || t->pins.hold == HOLD_FREE || t->pins.beside_claims);
 	CHECK(s->count == 0 || s->ever);
 	for (uint32_t i = 0; i < s->count; i++) {
 		const struct claim *k = &s->items[i];

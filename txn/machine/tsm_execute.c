@@ -5,6 +5,7 @@
 #include "base/crc32c.h"
 #include "base/u64.h"
 #include "txn/machine/tsm_execute_internal.h"
+#include "txn/machine/tsm_horizon.h"
 
 #define NEAR_BYTES 10u /* place and number of an inode */
 
@@ -70,6 +71,7 @@ void txn__deleted(struct tsm *t, struct slice key, uint64_t stamp)
 
 	t->deleted = stamp > t->deleted ? stamp : t->deleted;
 	*near = stamp > *near ? stamp : *near;
+	txn__name_deleted(t, key, stamp);
 }
 
 /* What it was is not known any more, but that it was not later. */
@@ -78,6 +80,8 @@ void txn__deleted_load(struct tsm *t)
 	t->deleted = t->block_version = t->last;
 	for (unsigned i = 0; i < TSM_DELETED; i++)
 		t->deleted_near[i] = t->last;
+	mem_free(t->deleted_names);
+	t->deleted_names = NULL;
 }
 
 static void saw_absence(struct tsm *t, struct slice key)

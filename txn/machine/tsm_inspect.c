@@ -94,6 +94,20 @@ int tsm_request_show(struct slice command, tsm_part_fn *fn, void *ctx)
 	return err;
 }
 
+void tsm_command_writer(struct slice command, tsm_writer_fn *fn, void *ctx)
+{
+	struct part p = {0};
+	struct command c;
+
+	if (txn__command_decode(command, &c) != 0 || c.id.client == 0 || c.lock ||
+	    (c.kind != CMD_REQUEST && c.kind != CMD_PREPARE && c.kind != CMD_PIECE))
+		return;
+	if (txn__part_decode(&p, c.kind == CMD_REQUEST ? c.parts[0].body : c.body) == 0 &&
+	    p.mut_count > 0 && !p.claimant)
+		fn(ctx, &(struct tsm_writer){c.id.client, c.age, p.muts, p.mut_count});
+	txn__part_release(&p);
+}
+
 /* The switch has no default, so the compiler asks for each new kind of read. */
 static struct tsm_reach reach_of(struct slice body, struct dec *d)
 {
@@ -110,7 +124,12 @@ static struct tsm_reach reach_of(struct slice body, struct dec *d)
 		(void)dec_bool(d);
 		r.part = dec_bytes(d, COMMAND_SIZE_MAX);
 		break;
-	case PART_CLAIMS: r.kind = TSM_REACH_LISTS; break;
+	case PART_CLAIMS:
+	case PART_HORIZON: r.kind = TSM_REACH_LISTS; break;
+	case PART_DELETED:
+		r.kind = TSM_REACH_VOLUME;
+		r.volume = volume_of_key(dec_bytes(d, KEY_SIZE_MAX));
+		break;
 	case PART_USAGE:
 		r.kind = TSM_REACH_VOLUME;
 		r.volume = VOLUME_FIRST + (uint32_t)dec_u64_max(d, VOLUME_IDS - 1);

@@ -30,6 +30,7 @@
  *   tsm_parked.c       claims: who waits for one, and how its holder hears of that
  *   tsm_deadlock.c     probes
  *   tsm_reads.c        local reads
+ *   tsm_horizon.c      horizons
  *   tsm_waits.c        what requests wait for
  *   tsm_load.c         rebuilding from the store
  *   tsm_rescue.c       clock and unfinished transactions, for a rescue
@@ -280,6 +281,7 @@ enum hold_state { HOLD_FREE, HOLD_DRAINING, HOLD_DRAINED };
 struct pins {
 	struct tsm_pins list;
 	enum hold_state hold;
+	bool beside_claims; /* of that hold */
 	uint64_t hold_id; /* the highest so far */
 	uint64_t hold_ms, drained_clock;
 	uint64_t bytes;	   /* of all history */
@@ -376,7 +378,7 @@ struct tsm {
 
 	/* Stamps of the last deletions, or later ones (each replica's own bounds): of all, and by what
 	 * the keys begin with. */
-	uint64_t deleted, deleted_near[TSM_DELETED];
+	uint64_t deleted, deleted_near[TSM_DELETED], *deleted_names; /* the last: tsm_horizon.c */
 
 	/* leader */
 	bool leading;

@@ -35,13 +35,23 @@ void txn__dec_pin(struct dec *d, struct command *c)
 {
 	struct tsm_pin_command *p = &c->pin;
 
-	p->op = (enum tsm_pin_op)dec_u64_max(d, TSM_PIN_SEAL);
+	p->op = (enum tsm_pin_op)dec_u64_max(d, TSM_PIN_HOLD_CLAIMED);
 	p->sequence = c->id.sequence = dec_u64_max(d, TSM_READ_SEQ_BIT - 1);
 	p->id = dec_u64_max(d, p->op == TSM_PIN_SEAL ? TSM_STAMP_MAX : UINT64_MAX);
-	p->number = dec_u64_max(d, p->op == TSM_PIN_HOLD ? HOLD_MS_MAX : TSM_STAMP_MAX);
+	p->number = dec_u64_max(d, p->op == TSM_PIN_HOLD || p->op == TSM_PIN_HOLD_CLAIMED
+					   ? HOLD_MS_MAX
+					   : TSM_STAMP_MAX);
 	p->patient = dec_rest(d).len > 0 && dec_bool(d);
 	if (p->op == 0 || (p->op == TSM_PIN_BAR && p->number > TSM_BAR_MS_MAX))
 		dec_fail(d);
+}
+
+bool tsm_command_holds_claimed(struct slice command)
+{
+	struct command c;
+
+	return tsm_command_is_pin(command) && txn__command_decode(command, &c) == 0 &&
+	       c.pin.op == TSM_PIN_HOLD_CLAIMED;
 }
 
 void tsm_read_at(struct buf *out, uint64_t id, struct slice part)
@@ -209,6 +219,8 @@ void txn__pins_save(struct tsm *t)
 	enc_u64(&t->enc, s->list.loose_bytes);
 	enc_u64(&t->enc, s->sweeps);
 	enc_bytes(&t->enc, buf_slice(&s->cursor));
+	if (s->beside_claims)
+		enc_bool(&t->enc, true);
 	txn__store_put(t, TXN_TABLE_STATE, slice_str("th"), buf_slice(&t->enc));
 }
 
@@ -229,6 +241,7 @@ void txn__pins_load(struct tsm *t, struct slice key, struct slice value)
 		s->sweeps = (uint32_t)dec_u64_max(&d, 2);
 		if (buf_set(&s->cursor, dec_bytes(&d, TSM_POSITION_MAX)) != 0)
 			txn__fail(t, ERR_NOMEM);
+		s->beside_claims = dec_rest(&d).len > 0 && dec_bool(&d);
 	} else if (slice_eq(key, slice_str("tz"))) {
 		s->seal = dec_u64(&d);
 		s->writer = dec_u64(&d);
@@ -290,6 +303,7 @@ static void hold_set(struct tsm *t, enum hold_state state, uint64_t id)
 {
 	CHECK(id >= t->pins.hold_id);
 	t->pins.hold = state;
+	t->pins.beside_claims &= state != HOLD_FREE;
 	t->pins.hold_id = id;
 	t->pins.dirty = true;
 }
@@ -301,13 +315,14 @@ static int on_hold(struct tsm *t, const struct tsm_pin_command *c, uint64_t *clo
 
 	if (c->id < s->hold_id || (c->id == s->hold_id && s->hold == HOLD_FREE))
 		return ERR_ABORTED;
-	if (txn__claims_ask(t, 0, TXN_PLACES, !c->patient)) /* their holders have changes in memory */
-		return ERR_WOULD_BLOCK;
+	if (c->op == TSM_PIN_HOLD && txn__claims_ask(t, 0, TXN_PLACES, !c->patient))
+		return ERR_WOULD_BLOCK; /* their holders have changes in memory */
 	if (c->id > s->hold_id || is_meta(t))
 		txn__arm(t, &s->hold_due_ns, c->number * MS_NS);
 	if (c->id > s->hold_id) {
 		hold_set(t, HOLD_DRAINING, c->id);
 		s->hold_ms = c->number;
+		s->beside_claims = c->op == TSM_PIN_HOLD_CLAIMED;
 	}
 	if (s->hold == HOLD_DRAINING && !(is_meta(t) ? large_commit_runs(t) : writer_is_prepared(t))) {
 		hold_set(t, HOLD_DRAINED, c->id);
@@ -441,6 +456,7 @@ void txn__on_pin(struct tsm *t, const struct command *cmd)
 
 	switch (c->op) {
 	case TSM_PIN_HOLD:
+	case TSM_PIN_HOLD_CLAIMED:
 		status = on_hold(t, c, &clock);
 		break;
 	case TSM_PIN_RELEASE:

@@ -1,6 +1,7 @@
 /* Local reads: the driver has made sure that this replica's state is current. A read meets the
  * locks of transactions that may have been decided already (X and I), so it waits for them; and
  * when that takes long it is proposed and stands in line for its S locks as any command does. */
+#include "txn/machine/tsm_horizon.h"
 #include "txn/machine/tsm_subscribed.h"
 
 #define PROPOSAL_ROOM 1024u /* what a proposal puts around the part: its home key above all */
@@ -120,6 +121,10 @@ static bool read_otherwise(struct tsm *t, uint64_t token, struct slice body)
 		status = txn__stored_export(t, &d);
 	else if (kind == PART_LOCKED)
 		status = txn__locked_export(t, &d);
+	else if (kind == PART_HORIZON)
+		status = txn__horizon_export(t, &d);
+	else if (kind == PART_DELETED)
+		status = txn__deleted_export(t, &d);
 	else
 		return false;
 	if (t->err == ERR_NOMEM || (!status && !buf_ok(&t->reply))) { /* the read's trouble */

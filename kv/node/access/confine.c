@@ -8,6 +8,7 @@
 #include "kv/layout.h"
 #include "kv/lease_wire.h"
 #include "kv/places.h"
+#include "kv/reserve_wire.h"
 #include "kv/volumes.h"
 #include "kv/wire.h"
 #include "txn/machine/tsm.h"
@@ -347,6 +348,26 @@ static bool is_weighing(struct slice body)
 	return body.len == KV_WEIGHT_REQUEST_SIZE && body.p[0] == KV_WEIGHT_TAG;
 }
 
+static bool allows_reserving(const struct kv_tenancy *t, struct slice body)
+{
+	struct kv_reserve_call q;
+
+	if (kv_reserve_decode(body, &q) != 0)
+		return false;
+	switch (q.op) {
+	case KV_RESERVE_KEY: return t->writes && confine__is_own(t, q.key.prefix, (struct slice){0});
+	case KV_RESERVE_TICKET:
+	case KV_RESERVE_RENEW:
+	case KV_RESERVE_RELEASE:
+	case KV_RESERVE_AWAIT:
+	case KV_UNNAMED_TAKE:
+	case KV_UNNAMED_RENEW:
+	case KV_UNNAMED_RELEASE: return true;
+	case KV_RESERVE_LIST: break;
+	}
+	return false;
+}
+
 /* ---- frames ---- */
 
 static bool allows_frame(struct confine_trial *j, uint8_t type, struct slice body)
@@ -356,7 +377,10 @@ static bool allows_frame(struct confine_trial *j, uint8_t type, struct slice bod
 	bool has_group = kv_group_request_decode(body, &q) == 0;
 
 	switch ((enum kv_frame)type) {
-	case KV_READ: return has_group && (is_weighing(q.body) || allows_reading(j, q.body));
+	case KV_READ:
+		if (has_group && kv_reserve_is_call(q.body))
+			return allows_reserving(t, q.body);
+		return has_group && (is_weighing(q.body) || allows_reading(j, q.body));
 	case KV_READ_STALE: return has_group && allows_stale(j, q.body);
 	case KV_EXEC:
 	case KV_ADMIN: return has_group && allows_command(j, q.body);

@@ -109,6 +109,8 @@ int kv__close_applied(struct kv_node *n, uint64_t id); /* the answer to its call
 
 /* ---- node_snapshots.c ---- */
 void kv__snapshots_tend(struct kv_node *n);
+struct kv_reserve_call;
+void kv__unnamed_call(struct kv_node *n, const struct kv_caller *c, const struct kv_reserve_call *q);
 
 /* ---- node_janitor.c ---- */
 void kv__janitor_tend(struct kv_node *n);

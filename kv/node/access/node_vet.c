@@ -4,6 +4,7 @@
 #include "kv/feed_wire.h"
 #include "kv/node/access/confine.h"
 #include "kv/node/node_internal.h"
+#include "kv/reserve_wire.h"
 #include "kv/site.h"
 
 #define PACE_NS	 (500 * NS_PER_MS) /* a session takes two steps: its id, and its record */
@@ -267,6 +268,18 @@ static bool is_notice(const struct kv_caller *c, struct slice body)
 	       q.op == KV_FEED_NOTICES;
 }
 
+/* Only a key that may write can make writers wait, and only under its own session. */
+static bool reserves_wrongly(const struct kv_node *n, struct kv_identity who,
+			     const struct kv_caller *c, struct slice body)
+{
+	struct kv_reserve_call q;
+
+	if (c->type != KV_READ || kv_reserve_decode(body, &q) != 0 ||
+	    (q.op != KV_RESERVE_KEY && q.op != KV_RESERVE_AWAIT))
+		return false;
+	return who.role < KV_ROLE_MOUNT || kv_id_check(&n->roster.access, q.session, who.pass) != 0;
+}
+
 bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_request *q)
 {
 	struct node_conn *conn = kv__vetted_conn(n, c);
@@ -283,6 +296,7 @@ bool kv__vet(struct kv_node *n, struct kv_caller *c, const struct kv_group_reque
 	c->pass = conn->identity.pass;
 	c->tenant = conn->identity.tenant;
 	if ((conn->identity.mirror && is_live_call(c, q)) ||
+	    reserves_wrongly(n, conn->identity, c, q->body) ||
 	    (conn->identity.role < KV_ROLE_MOUNT && is_notice(c, q->body))) {
 		kv__refuse(n, c, KV_REFUSED_ROLE);
 		return false;

@@ -33,7 +33,7 @@ struct sim_fs_config {
 
 struct sim_view_stats {
 	uint64_t committed, staged, pieces; /* the latter two: of those */
-	uint64_t conflicts, unknown, validated;
+	uint64_t conflicts, unknown, validated, reserving, pinned;
 };
 
 struct sim_close_stats {

@@ -152,7 +152,6 @@ static void forget_orphans(struct fs *fs, const struct txn_mini *t)
 			(void)fs__background(fs, forget, be64_get(u->key.p + 2));
 }
 
-/* Only claims call it from outside the overlay. */
 SIM_WRAP(int, txn_overlay_step,
 	 (struct txn_overlay * o, const struct txn_mini *t, uint64_t now_ns, struct txn_result *r))
 {
@@ -161,8 +160,10 @@ SIM_WRAP(int, txn_overlay_step,
 	struct fsim_call *c;
 	uint64_t made = 0;
 
-	count(SIM_FSYNC_BLIND, w && w->m->fs->claims->patches_blindly);
-	if (!w || !fsim__changes_tree(t, &made))
+	if (!w || !w->m->fs->claims || w->m->fs->claims->overlay != o) /* a view's */
+		return err;
+	count(SIM_FSYNC_BLIND, w->m->fs->claims->patches_blindly);
+	if (!fsim__changes_tree(t, &made))
 		return err;
 	c = w->call ? fsim__step_begin(w, t) : NULL;
 	if (c) {

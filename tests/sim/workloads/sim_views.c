@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "fs/view/fs_view.h"
+#include "kv/replica/reservations.h"
 #include "net/loop.h"
 #include "tests/sim/faults/sim_nemesis.h"
 
@@ -19,6 +20,8 @@ struct actor { /* a worker, perhaps in a view */
 	struct fs_view *view;
 	uint64_t begin_ns;
 	bool spoilt;		    /* a step may have changed the view in part */
+	bool is_pinned;
+	struct fs_view_reserver by; /* of its next try */
 	bool reading, stop_reading; /* reader_fiber */
 	uint32_t count;
 	struct vsim_step steps[STEPS_MAX];
@@ -31,7 +34,7 @@ struct place {
 
 static struct { /* of this run */
 	uint32_t weights[VSIM_KIND_COUNT], sum;
-	uint32_t plain_ppm, strike_ppm, actions_max;
+	uint32_t plain_ppm, strike_ppm, reserve_ppm, drop_ppm, pin_ppm, actions_max;
 } mix;
 
 static struct vsim_object top, known[KNOWN]; /* seen lately, outside of views */
@@ -77,7 +80,9 @@ static struct vsim_object step(struct actor *a, struct vsim_step s)
 	} else {
 		fsim__other_begin(a->w);
 		fsim__other_end(a->w, vsim_step_run(fs_view_fs(a->view), &s));
-		if (!fsim__is_outage(s.err))
+		if (s.err && s.err == doomed(a))
+			a->spoilt = fsim__is_outage(s.err) && s.kind >= VSIM_CREATE;
+		else if (!fsim__is_outage(s.err))
 			a->steps[a->count++] = s;
 		else if (s.kind >= VSIM_CREATE)
 			a->spoilt = true;
@@ -243,7 +248,7 @@ static void act(struct actor *a)
 
 	for (uint64_t n = sim_below(mix.sum); n >= mix.weights[kind]; kind++)
 		n -= mix.weights[kind];
-	act_as(a, kind);
+	act_as(a, a->is_pinned ? kind % VSIM_CREATE : kind);
 }
 
 /* ---- views ---- */
@@ -254,12 +259,19 @@ static int view_begin(struct actor *a)
 	static const uint64_t stage_bytes[] = {1, VSIM_CELL_BYTES, VSIM_CELL_BYTES, 0};
 	struct fs_view_options o = {.bytes_max = sim_chance(30000) ? 3000 : 1 << 24,
 				    .stage_bytes = stage_bytes[sim_below(4)],
-				    .locks_max = sim_seed() % 3 == 0 && last_value % 4 > 0};
+				    .locks_max = sim_seed() % 3 == 0 && last_value % 4 > 0,
+				    .small_inodes = (uint32_t)sim_below(3)};
 	int err;
 
+	if (a->is_pinned)
+		o.mode = FS_VIEW_READ_ONLY;
+	else if (sim_chance(mix.reserve_ppm))
+		o.reserver = &a->by;
 	a->begin_ns = sim_now();
+	a->count = 0;
+	a->spoilt = a->stop_reading = false;
 	err = fs_view_begin(a->w->m->fs, &o, &a->view);
-	CHECK(!err || fsim__is_outage(err));
+	CHECK(!err || fsim__is_outage(err) || a->is_pinned);
 	return err;
 }
 
@@ -305,6 +317,8 @@ static int commit(struct actor *a)
 	fs_view_stats_get(a->view, &stats);
 	if (!err && was_doomed)
 		sim_violation("a doomed view has committed: %s", fsim__text(c));
+	if (!err && !c->stamp) /* it has changed nothing, and takes effect at its own moment */
+		c->invoke_ns = a->begin_ns;
 	sim_fs_stats.views.committed += !err;
 	sim_fs_stats.views.staged += !err && stats.staged_bytes > 0;
 	sim_fs_stats.views.pieces += !err && c->in_pieces;
@@ -323,6 +337,16 @@ static void validate(struct actor *a)
 	fsim__end(a->w, c,
 		  fs_view_validate(a->view, &(struct fs_view_report){.conflict = on_conflict}));
 	sim_fs_stats.views.validated += !c->err;
+}
+
+/* However a view ends, it has shown one state. */
+static void record_reads(struct actor *a)
+{
+	struct fsim_call *c = event_begin(a->w);
+
+	c->invoke_ns = a->begin_ns;
+	(void)vsim_record((struct vsim_event){VSIM_VALIDATED, c, a->steps, a->count});
+	fsim__end(a->w, c, 0);
 }
 
 /* The commit takes it in the live file system. */
@@ -361,10 +385,14 @@ static void reader_fiber(void *arg)
 	a->reading = false;
 }
 
-static void run_view(struct actor *a)
+/* Returns the result of its commit, if it has tried one. */
+static int run_view(struct actor *a)
 {
+	struct fs_view_stats stats;
+	int err = ERR_CANCELED;
+
 	if (view_begin(a))
-		return;
+		return err;
 	a->reading = sim_chance(150000);
 	if (a->reading)
 		CHECK(fiber_start(loop_fibers(a->w->m->env.loop), reader_fiber, a) == 0);
@@ -382,10 +410,24 @@ static void run_view(struct actor *a)
 	if (sim_chance(100000))
 		CHECK(fs_view_diff(a->view, on_change, NULL) == 0);
 	if (!a->spoilt && sim_chance(850000))
-		(void)commit(a);
+		err = commit(a);
+	if (err)
+		record_reads(a);
 	for (a->stop_reading = true; a->reading;)
 		(void)fiber_sleep(RETRY_NS);
+	fs_view_stats_get(a->view, &stats);
+	a->by = (struct fs_view_reserver){.ticket = stats.ticket, .gave_way = stats.gave_way};
+	sim_fs_stats.views.reserving += !err && stats.ticket;
+	sim_fs_stats.views.pinned += !err && a->is_pinned;
 	fs_view_free(a->view);
+	return err;
+}
+
+static void run_tries(struct actor *a)
+{
+	a->is_pinned = sim_chance(mix.pin_ppm);
+	if (run_view(a) == ERR_CONFLICT && a->by.ticket)
+		(void)run_view(a);
 }
 
 /* ---- names that nobody else uses ---- */
@@ -429,6 +471,14 @@ static int run_own_view(struct actor *a)
 
 /* ---- the load ---- */
 
+typeof(reservations_examine) __real_reservations_examine, __wrap_reservations_examine;
+
+/* The leader frees a table that seems empty, and so loses all its reservations. */
+bool __wrap_reservations_examine(struct reservations *t, struct reservations_time now)
+{
+	return __real_reservations_examine(t, now) && !(mix.drop_ppm && sim_chance(mix.drop_ppm));
+}
+
 static void draw_mix(void)
 {
 	uint32_t names =
@@ -444,6 +494,9 @@ static void draw_mix(void)
 	}
 	mix.plain_ppm = (uint32_t)sim_below(4) * 250000;
 	mix.strike_ppm = sim_chance(600000) ? (uint32_t)sim_below(20000) : 0;
+	mix.reserve_ppm = (uint32_t)sim_below(3) * 450000;
+	mix.drop_ppm = sim_chance(500000) ? (uint32_t)sim_below(20000) : 0;
+	mix.pin_ppm = sim_chance(400000) ? 150000 : 0;
 	mix.actions_max = sim_chance(500000) ? 4 : 12;
 }
 
@@ -502,7 +555,7 @@ void vsim_call(struct fsim_worker *w)
 	else if (sim_chance(150000))
 		(void)run_own_view(a);
 	else
-		run_view(a);
+		run_tries(a);
 	mem_free(a);
 }
 

@@ -1,6 +1,6 @@
 /* The load of views (fs/view/): the mounts of sim_fs.c run transactions beside plain calls.
  *
- * Its history is a list of *events*. Each is a plain call, a commit, or a view that was validated,
+ * Its history is a list of *events*. Each is a plain call, a commit, or what a view has shown so far,
  * and consists of *steps* with their results. The judge searches for one order of the events that
  * agrees with real time, in which a model gives each step its result.
  *

@@ -394,7 +394,7 @@ static struct event *choose(struct event *head, const struct event *after, bool 
 
 [[noreturn]] static void fail(const struct event *v, uint32_t fitting)
 {
-	static const char *const hows[] = {"a plain call", "a commit", "a validated view"};
+	static const char *const hows[] = {"a plain call", "a commit", "the reads of a view"};
 
 	for (uint32_t i = 0; i < v->e.count; i++)
 		fprintf(stderr, "%c %s\n", i == fitting ? '>' : ' ',

@@ -50,8 +50,8 @@ test_the_installed_interface() {
 
 	readelf -d "$T/bank" | grep -F '[libpaxfs.so.1]'
 	[ "$(readelf -d "$so" | awk '/NEEDED/ && !/ld-linux/ {print $NF}')" = '[libc.so.6]' ]
-	sed -n 's/^[a-z].*[ *]\(paxfs_[a-z]*\)(.*/\1/p' "$T/prefix/include/paxfs.h" | sort >"$T/declared"
-	nm -D --defined-only "$so" | awk '$2 != "A" {print $3}' | diff - <(sed 's/$/@@PAXFS_0.4/' "$T/declared")
+	sed -n 's/^[a-z].*[ *]\(paxfs_[a-z_]*\)(.*/\1/p' "$T/prefix/include/paxfs.h" | sort >"$T/declared"
+	nm -D --defined-only "$so" | awk '$2 != "A" {print $3}' | diff - <(sed 's/$/@@PAXFS_0.4/; /_with/s/4$/8/' "$T/declared")
 	while read -r name; do [ -s "$T/prefix/share/man/man3/$name.3" ]; done <"$T/declared"
 	! nm -Du "$so" | grep -E ' _*(abort|exit|assert|sigaction|signal|std(out|err)|v?[fd]?printf|puts|pthread_create)' ||
 		die "a guest does not call that"

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "fs/lock/lock_list.h"
+#include "kv/reserve.h"
 #include "observe/recording/calls.h"
 #include "tools/commands/commands.h"
 #include "tools/output/json_out.h"
@@ -24,7 +25,8 @@ static const char help[] =
 	"for them. MNT is a mount of the store. The command reads all file names, so it\n"
 	"takes long in a large store. It also lists the claims of mounts with\n"
 	"cache=fsync; a claim is stuck if its mount does not release it. A process\n"
-	"whose lock is shown as lost can change no file: restart it.\n\n";
+	"whose lock is shown as lost can change no file: restart it. Rows of the kind\n"
+	"txn are reservations of transactions, and the writes that wait for them.\n\n";
 
 struct listing {
 	struct cli_session *s;
@@ -117,6 +119,32 @@ static void show_claim(void *ctx, const struct fs_listed_claim *c, fs_ino ino, c
 		  CELLS("claim", "exclusive", c->stuck ? "stuck" : "held", "-", "-",
 			CELL_NUMBER(c->session), client_of(k, c->session), ""),
 		  path[0] ? path : CELL("place %04x", c->place));
+}
+
+static void show_reserved(void *ctx, const struct kv_reservation *r, const char *path)
+{
+	const char *mode = r->is_write ? "write" : "reserved";
+	struct listing *k = ctx;
+
+	if (k->json) {
+		struct fs_lock l = {.session = r->session, .pid = r->pid, .end = UINT64_MAX};
+		json_t *o = add_json(k, &(struct fs_lock_item){r->inode, path, &l, r->waits},
+				     client_of(k, r->session));
+
+		json_put_text(o, "kind", "txn");
+		json_put_text(o, "mode", mode);
+		return;
+	}
+	print_row(k,
+		  CELLS("txn", mode, r->waits ? "waits" : "held", "-",
+			r->pid ? CELL_NUMBER(r->pid) : "-", CELL_NUMBER(r->session),
+			client_of(k, r->session), ""),
+		  path[0] ? path : CELL("inode %" PRIu64, fs_ino_shown(r->inode)));
+}
+
+static void take_reserved(void *all, const struct kv_reservation *r)
+{
+	buf_add(all, r, sizeof(*r));
 }
 
 static uint64_t integer_of(const json_t *o, const char *field)
@@ -258,13 +286,19 @@ static int find_stuck(const struct listing *k, struct fs_listed_claim *v, uint32
 static int list(struct listing *k)
 {
 	struct kv_client *c = k->s->client;
-	struct fs_claim_list claims = {.show = show_claim};
-	struct buf all = BUF_INIT;
+	struct fs_claim_list claims = {.show = show_claim, .show_reserved = show_reserved};
+	struct buf all = BUF_INIT, reserved = BUF_INIT;
 	int err = 0;
 
-	for (uint32_t group = 1; !err && kv_layout_group(kv_client_layout(c), group); group++)
+	for (uint32_t group = 1; !err && kv_layout_group(kv_client_layout(c), group); group++) {
 		err = kv_client_claims(c, group, take_claim, &all);
+		if (!err)
+			err = kv_client_reservations(c, group, take_reserved, &reserved);
+	}
 	buf_must(&all);
+	buf_must(&reserved);
+	claims.reserved = (const void *)reserved.data;
+	claims.reserved_count = (uint32_t)(reserved.len / sizeof(*claims.reserved));
 	claims.v = (const void *)all.data;
 	claims.count = (uint32_t)(all.len / sizeof(*claims.v));
 	if (!err && claims.count > 0)
@@ -272,6 +306,7 @@ static int list(struct listing *k)
 	if (!err)
 		err = fs_locks_list_with(k->s->fs, &claims, show, k);
 	buf_release(&all);
+	buf_release(&reserved);
 	return err;
 }
 

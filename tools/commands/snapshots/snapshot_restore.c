@@ -152,7 +152,7 @@ static int cause_of(struct restoring *r, struct fs_view *v, const struct fs_view
 
 static int attempt(struct restoring *r, struct fs *live)
 {
-	struct fs_view_report report = {on_conflict, on_commit_progress, r};
+	struct fs_view_report report = {on_conflict, on_commit_progress, r, NULL};
 	struct fs_tree_pair pair = r->t.pair;
 	struct fs_view_options o = {
 		.bytes_max = r->a->memory, .locks_max = TXN_CONDS_MAX, .top = pair.root};

@@ -58,7 +58,7 @@ FUSE_CFLAGS := $(shell pkg-config --cflags fuse3 2>/dev/null | sed 's/-I/-isyste
 # msgpack-c took that name, for its library too, in version 6.
 LIBS_base := $(shell pkg-config --libs msgpack-c 2>/dev/null || pkg-config --libs msgpack 2>/dev/null) -lbsd
 LIBS_net := -luv -lssl
-# Only tests link RocksDB. The product loads it later, so the linker cannot see what to export for it.
+# Only tests link OpenSSL and RocksDB. The product loads them later, so the linker cannot see what to export.
 LIBS_kv := -lrocksdb
 ROCKS_EXPORTS := -Wl,--export-dynamic-symbol=_ZN7rocksdb6crc32c6ExtendEjPKcm
 ROCKS_SONAME = $(shell objdump -p $$($(CC) -print-file-name=librocksdb.so) | awk '$$1 == "SONAME" { print $$2 }')

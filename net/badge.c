@@ -1,5 +1,4 @@
 /* A badge has an X.509 certificate for each signer, whose public key is the issuer's name. */
-#include <openssl/ssl.h>
 #include <pthread.h>
 #include <string.h>
 
@@ -36,7 +35,7 @@ void net_badge_free(struct net_badge *b)
 {
 	if (!b)
 		return;
-	SSL_CTX_free(b->context);
+	openssl.SSL_CTX_free(b->context);
 	pthread_mutex_destroy(&b->lock);
 	net_secret_free(b->key);
 	net_secret_free(b->signer);
@@ -48,30 +47,32 @@ static bool public_of(const EVP_PKEY *key, struct net_public *out)
 {
 	size_t size = sizeof(out->bytes);
 
-	return key && EVP_PKEY_get_id(key) == EVP_PKEY_ED25519 &&
-	       EVP_PKEY_get_raw_public_key(key, out->bytes, &size) && net_public_is_set(out);
+	return key && openssl.EVP_PKEY_get_id(key) == EVP_PKEY_ED25519 &&
+	       openssl.EVP_PKEY_get_raw_public_key(key, out->bytes, &size) && net_public_is_set(out);
 }
 
 static bool set_name(X509_NAME *name, const char *text)
 {
-	return X509_NAME_add_entry_by_NID(name, NID_commonName, MBSTRING_ASC, (const uint8_t *)text, -1,
-					  -1, 0);
+	return openssl.X509_NAME_add_entry_by_NID(name, NID_commonName, MBSTRING_ASC,
+						  (const uint8_t *)text, -1, -1, 0);
 }
 
 static X509 *certificate_new(EVP_PKEY *key, EVP_PKEY *signer)
 {
 	char issuer[NET_KEY_TEXT_SIZE] = NO_SIGNER;
 	struct net_public signer_key;
-	X509 *x = X509_new();
+	X509 *x = openssl.X509_new();
 
 	if (public_of(signer, &signer_key))
 		net_public_format(&signer_key, issuer);
-	crypto_must(x && ASN1_INTEGER_set(X509_get_serialNumber(x), 1) &&
-		    ASN1_TIME_set_string(X509_getm_notBefore(x), "700101000000Z") &&
-		    ASN1_TIME_set_string(X509_getm_notAfter(x), "99991231235959Z") &&
-		    set_name(X509_get_subject_name(x), NO_SIGNER) &&
-		    set_name(X509_get_issuer_name(x), issuer) && X509_set_pubkey(x, key) &&
-		    X509_sign(x, signer ? signer : key, NULL) > 0);
+	crypto_must(
+		x && openssl.ASN1_INTEGER_set(openssl.X509_get_serialNumber(x), 1) &&
+		openssl.ASN1_TIME_set_string(openssl.X509_getm_notBefore(x), "700101000000Z") &&
+		openssl.ASN1_TIME_set_string(openssl.X509_getm_notAfter(x), "99991231235959Z") &&
+		set_name(openssl.X509_get_subject_name(x), NO_SIGNER) &&
+		set_name(openssl.X509_get_issuer_name(x), issuer) &&
+		openssl.X509_set_pubkey(x, key) &&
+		openssl.X509_sign(x, signer ? signer : key, NULL) > 0);
 	return x;
 }
 
@@ -89,29 +90,32 @@ static SSL_CTX *context_new(const struct net_badge *b)
 	EVP_PKEY *key = secret_pair(b->key);
 	EVP_PKEY *signer = b->signer ? secret_pair(b->signer) : NULL;
 	X509 *certificate = certificate_new(key, signer);
-	SSL_CTX *c = SSL_CTX_new(TLS_method());
+	SSL_CTX *c = openssl.SSL_CTX_new(openssl.TLS_method());
 
-	crypto_must(c && SSL_CTX_set_min_proto_version(c, TLS1_3_VERSION));
-	crypto_must(SSL_CTX_set_ciphersuites(c, CIPHERS) && SSL_CTX_set1_groups_list(c, "X25519") &&
-		    SSL_CTX_set1_sigalgs_list(c, "ed25519"));
-	crypto_must(SSL_CTX_set_num_tickets(c, 0) && SSL_CTX_set_recv_max_early_data(c, 0));
-	crypto_must(SSL_CTX_use_certificate(c, certificate) && SSL_CTX_use_PrivateKey(c, key));
+	crypto_must(c && openssl.SSL_CTX_set_min_proto_version(c, TLS1_3_VERSION));
+	crypto_must(openssl.SSL_CTX_set_ciphersuites(c, CIPHERS) &&
+		    openssl.SSL_CTX_set1_groups_list(c, "X25519") &&
+		    openssl.SSL_CTX_set1_sigalgs_list(c, "ed25519"));
+	crypto_must(openssl.SSL_CTX_set_num_tickets(c, 0) &&
+		    openssl.SSL_CTX_set_recv_max_early_data(c, 0));
+	crypto_must(openssl.SSL_CTX_use_certificate(c, certificate) &&
+		    openssl.SSL_CTX_use_PrivateKey(c, key));
 	if (b->next_signer) {
 		EVP_PKEY *next = secret_pair(b->next_signer);
 
-		crypto_must(SSL_CTX_add0_chain_cert(c, certificate_new(key, next)));
-		EVP_PKEY_free(next);
+		crypto_must(openssl.SSL_CTX_add0_chain_cert(c, certificate_new(key, next)));
+		openssl.EVP_PKEY_free(next);
 	}
-	SSL_CTX_set_session_cache_mode(c, SSL_SESS_CACHE_OFF);
-	SSL_CTX_set_options(c, SSL_OP_NO_TICKET | SSL_OP_CLEANSE_PLAINTEXT);
-	SSL_CTX_clear_options(c, SSL_OP_ENABLE_MIDDLEBOX_COMPAT);
-	SSL_CTX_set_mode(c, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
-	SSL_CTX_set_max_cert_list(c, CERTIFICATES_SIZE_MAX);
-	SSL_CTX_set_verify(c, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
-	SSL_CTX_set_cert_verify_callback(c, take_any_certificate, NULL);
-	X509_free(certificate);
-	EVP_PKEY_free(signer);
-	EVP_PKEY_free(key);
+	openssl.SSL_CTX_set_session_cache_mode(c, SSL_SESS_CACHE_OFF);
+	openssl.SSL_CTX_set_options(c, SSL_OP_NO_TICKET | SSL_OP_CLEANSE_PLAINTEXT);
+	openssl.SSL_CTX_clear_options(c, SSL_OP_ENABLE_MIDDLEBOX_COMPAT);
+	openssl.SSL_CTX_set_mode(c, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
+	openssl.SSL_CTX_set_max_cert_list(c, CERTIFICATES_SIZE_MAX);
+	openssl.SSL_CTX_set_verify(c, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+	openssl.SSL_CTX_set_cert_verify_callback(c, take_any_certificate, NULL);
+	openssl.X509_free(certificate);
+	openssl.EVP_PKEY_free(signer);
+	openssl.EVP_PKEY_free(key);
 	return c;
 }
 
@@ -128,10 +132,11 @@ SSL_CTX *badge_context(const struct net_badge *b)
 
 static bool has_signed(const struct net_public *signer, X509 *certificate)
 {
-	EVP_PKEY *key = EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, signer->bytes, NET_KEY_SIZE);
-	bool valid = key && X509_verify(certificate, key) == 1;
+	EVP_PKEY *key = openssl.EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, signer->bytes,
+							    NET_KEY_SIZE);
+	bool valid = key && openssl.X509_verify(certificate, key) == 1;
 
-	EVP_PKEY_free(key);
+	openssl.EVP_PKEY_free(key);
 	return valid;
 }
 
@@ -140,10 +145,10 @@ bool badge_read(X509 *certificate, struct net_who *who)
 	char issuer[NET_KEY_TEXT_SIZE + 1] = "";
 	struct net_public signer;
 
-	if (!certificate || !public_of(X509_get0_pubkey(certificate), &who->key))
+	if (!certificate || !public_of(openssl.X509_get0_pubkey(certificate), &who->key))
 		return false;
-	(void)X509_NAME_get_text_by_NID(X509_get_issuer_name(certificate), NID_commonName, issuer,
-					sizeof(issuer));
+	(void)openssl.X509_NAME_get_text_by_NID(openssl.X509_get_issuer_name(certificate),
+						NID_commonName, issuer, sizeof(issuer));
 	if (net_public_parse(issuer, &signer) && has_signed(&signer, certificate))
 		who->signer = signer;
 	return true;

@@ -1,7 +1,6 @@
+#include <dlfcn.h>
 #include <errno.h>
-#include <openssl/err.h>
-#include <openssl/evp.h>
-#include <openssl/hmac.h>
+#include <pthread.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/random.h>
@@ -11,13 +10,15 @@
 #include "base/mem.h"
 #include "net/crypto.h"
 
+struct openssl_library openssl;
+
 void crypto_must(bool ok)
 {
 	char why[256];
 
 	if (ok)
 		return;
-	ERR_error_string_n(ERR_get_error(), why, sizeof(why));
+	openssl.ERR_error_string_n(openssl.ERR_get_error(), why, sizeof(why));
 	logger_die("OpenSSL failed: %s", why);
 }
 
@@ -53,18 +54,40 @@ void net_secret_free(struct net_secret *s)
 	mem_free(s);
 }
 
-/* No cleanup at exit: other threads may still use their connections then. */
-static void start_openssl(void)
+static bool find(void *library, const char *name, void *pointer)
 {
-	crypto_must(OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG | OPENSSL_INIT_NO_ATEXIT, NULL));
+	void *symbol = dlsym(library, name);
+
+	memcpy(pointer, &symbol, sizeof(symbol));
+	return symbol != NULL;
+}
+
+/* No cleanup at exit: other threads may still use their connections then. */
+static void load(void)
+{
+	void *library = dlopen("libssl.so." OPENSSL_MSTR(OPENSSL_SHLIB_VERSION), RTLD_LAZY);
+
+#define FIND(name) &&find(library, #name, &openssl.name)
+	if (!(library OPENSSL_FUNCTIONS(FIND)))
+		logger_die("cannot load OpenSSL: %s", dlerror());
+	crypto_must(openssl.OPENSSL_init_crypto(
+		OPENSSL_INIT_NO_LOAD_CONFIG | OPENSSL_INIT_NO_ATEXIT, NULL));
+}
+
+void crypto_start(void)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+	pthread_once(&once, load);
 }
 
 uint64_t net_secret_hash(const struct net_secret *s, struct slice text)
 {
 	uint8_t hash[EVP_MAX_MD_SIZE];
 
-	start_openssl();
-	crypto_must(HMAC(EVP_sha256(), s->bytes, sizeof(s->bytes), text.p, text.len, hash, NULL));
+	crypto_start();
+	crypto_must(openssl.HMAC(openssl.EVP_sha256(), s->bytes, sizeof(s->bytes), text.p, text.len,
+				 hash, NULL));
 	return be64_get(hash);
 }
 
@@ -72,8 +95,9 @@ EVP_PKEY *secret_pair(const struct net_secret *s)
 {
 	EVP_PKEY *pair;
 
-	start_openssl();
-	pair = EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, s->bytes, sizeof(s->bytes));
+	crypto_start();
+	pair = openssl.EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, s->bytes,
+						    sizeof(s->bytes));
 	crypto_must(pair != NULL);
 	return pair;
 }
@@ -84,7 +108,7 @@ struct net_public net_secret_public(const struct net_secret *s)
 	struct net_public k;
 	size_t size = sizeof(k.bytes);
 
-	crypto_must(EVP_PKEY_get_raw_public_key(pair, k.bytes, &size));
-	EVP_PKEY_free(pair);
+	crypto_must(openssl.EVP_PKEY_get_raw_public_key(pair, k.bytes, &size));
+	openssl.EVP_PKEY_free(pair);
 	return k;
 }

@@ -1,7 +1,5 @@
 #include "net/tls.h"
 
-#include <openssl/err.h>
-#include <openssl/ssl.h>
 #include <pthread.h>
 #include <string.h>
 
@@ -26,12 +24,12 @@ static BIO_METHOD *bio_method;
 
 static int bio_read(BIO *bio, char *out, size_t size, size_t *done)
 {
-	struct tls *t = BIO_get_data(bio);
+	struct tls *t = openssl.BIO_get_data(bio);
 
 	*done = size < t->in.len ? size : t->in.len;
 	if (*done == 0) {
 		t->starved = true;
-		BIO_set_retry_read(bio);
+		openssl.BIO_set_retry_read(bio);
 		return 0;
 	}
 	memcpy(out, t->in.p, *done);
@@ -41,9 +39,9 @@ static int bio_read(BIO *bio, char *out, size_t size, size_t *done)
 
 static int bio_write(BIO *bio, const char *bytes, size_t size, size_t *done)
 {
-	struct tls *t = BIO_get_data(bio);
+	struct tls *t = openssl.BIO_get_data(bio);
 
-	BIO_clear_retry_flags(bio);
+	openssl.BIO_clear_retry_flags(bio);
 	*done = t->send(t->ctx, slice_of(bytes, size)) ? 0 : size;
 	return *done == size;
 }
@@ -58,10 +56,12 @@ static long bio_control(BIO *bio, int command, long number, void *pointer)
 
 static void make_bio_method(void)
 {
-	bio_method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "paxfs");
-	crypto_must(bio_method && BIO_meth_set_read_ex(bio_method, bio_read) &&
-		    BIO_meth_set_write_ex(bio_method, bio_write) &&
-		    BIO_meth_set_ctrl(bio_method, bio_control));
+	crypto_start();
+	bio_method =
+		openssl.BIO_meth_new(openssl.BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "paxfs");
+	crypto_must(bio_method && openssl.BIO_meth_set_read_ex(bio_method, bio_read) &&
+		    openssl.BIO_meth_set_write_ex(bio_method, bio_write) &&
+		    openssl.BIO_meth_set_ctrl(bio_method, bio_control));
 }
 
 struct tls *tls_new(const struct net_badge *b, bool is_server, tls_send_fn *send, void *ctx)
@@ -70,22 +70,22 @@ struct tls *tls_new(const struct net_badge *b, bool is_server, tls_send_fn *send
 	struct tls *t = mem_must_alloc(sizeof(*t));
 	BIO *bio;
 
-	*t = (struct tls){.ssl = SSL_new(badge_context(b)), .send = send, .ctx = ctx};
+	*t = (struct tls){.ssl = openssl.SSL_new(badge_context(b)), .send = send, .ctx = ctx};
 	pthread_once(&once, make_bio_method);
-	bio = BIO_new(bio_method);
+	bio = openssl.BIO_new(bio_method);
 	crypto_must(t->ssl && bio);
-	BIO_set_data(bio, t);
-	SSL_set_bio(t->ssl, bio, bio);
+	openssl.BIO_set_data(bio, t);
+	openssl.SSL_set_bio(t->ssl, bio, bio);
 	if (is_server)
-		SSL_set_accept_state(t->ssl);
+		openssl.SSL_set_accept_state(t->ssl);
 	else
-		SSL_set_connect_state(t->ssl);
+		openssl.SSL_set_connect_state(t->ssl);
 	return t;
 }
 
 void tls_free(struct tls *t)
 {
-	SSL_free(t->ssl);
+	openssl.SSL_free(t->ssl);
 	mem_free(t);
 }
 
@@ -106,7 +106,8 @@ static struct slice take_input_back(struct tls *t)
 /* The handshake proves only the key of the first certificate. A server's list leaves that out. */
 static void read_second_certificate(const SSL *ssl, struct net_who *who)
 {
-	X509 *certificate = sk_X509_value(SSL_get_peer_cert_chain(ssl), !SSL_is_server(ssl));
+	X509 *certificate = openssl.OPENSSL_sk_value(
+		(OPENSSL_STACK *)openssl.SSL_get_peer_cert_chain(ssl), !openssl.SSL_is_server(ssl));
 	struct net_who second = {0};
 
 	if (badge_read(certificate, &second) && net_public_same(&second.key, &who->key))
@@ -120,16 +121,16 @@ int tls_shake(struct tls *t, struct slice *in, struct net_who *who)
 
 	CHECK(fiber_self() == NULL);
 	lend_input(t, *in);
-	if (SSL_do_handshake(t->ssl) != 1) {
+	if (openssl.SSL_do_handshake(t->ssl) != 1) {
 		err = t->starved ? ERR_WOULD_BLOCK : ERR_UNTRUSTED;
-	} else if (badge_read(SSL_get0_peer_certificate(t->ssl), &shown)) {
+	} else if (badge_read(openssl.SSL_get0_peer_certificate(t->ssl), &shown)) {
 		read_second_certificate(t->ssl, &shown);
 		*who = shown;
-		SSL_clear_mode(t->ssl, SSL_MODE_RELEASE_BUFFERS); /* it costs 1 us a record */
+		openssl.SSL_clear_mode(t->ssl, SSL_MODE_RELEASE_BUFFERS); /* it costs 1 us a record */
 		err = 0;
 	}
 	*in = take_input_back(t);
-	ERR_clear_error();
+	openssl.ERR_clear_error();
 	return err;
 }
 
@@ -139,29 +140,30 @@ long tls_read(struct tls *t, struct slice *in, uint8_t *out, size_t size)
 	bool ok;
 
 	lend_input(t, *in);
-	ok = SSL_read_ex(t->ssl, out, size, &done);
+	ok = openssl.SSL_read_ex(t->ssl, out, size, &done);
 	*in = take_input_back(t);
 	if (ok || t->starved)
 		return ok ? (long)done : 0;
-	ERR_clear_error();
-	return SSL_get_shutdown(t->ssl) & SSL_RECEIVED_SHUTDOWN ? ERR_CLOSED : ERR_PROTO;
+	openssl.ERR_clear_error();
+	return openssl.SSL_get_shutdown(t->ssl) & SSL_RECEIVED_SHUTDOWN ? ERR_CLOSED : ERR_PROTO;
 }
 
 bool tls_has_more(const struct tls *t)
 {
-	return SSL_pending(t->ssl) > 0;
+	return openssl.SSL_pending(t->ssl) > 0;
 }
 
 int tls_write(struct tls *t, struct slice plain)
 {
 	size_t done;
 
-	if (t->records >= RECORDS_PER_KEY && SSL_key_update(t->ssl, SSL_KEY_UPDATE_NOT_REQUESTED))
+	if (t->records >= RECORDS_PER_KEY &&
+	    openssl.SSL_key_update(t->ssl, SSL_KEY_UPDATE_NOT_REQUESTED))
 		t->records = 0;
 	t->records += plain.len / TLS_RECORD_SIZE_MAX + 1;
-	if (SSL_write_ex(t->ssl, plain.p, plain.len, &done))
+	if (openssl.SSL_write_ex(t->ssl, plain.p, plain.len, &done))
 		return 0;
-	ERR_clear_error();
+	openssl.ERR_clear_error();
 	return ERR_NOMEM;
 }
 
@@ -169,6 +171,6 @@ int tls_write(struct tls *t, struct slice plain)
  * OpenSSL 3.5 crashes when it wipes a read buffer that is free already, so allocate first. */
 void tls_rest(struct tls *t)
 {
-	if (!t->starved && !tls_has_more(t) && SSL_alloc_buffers(t->ssl))
-		(void)SSL_free_buffers(t->ssl);
+	if (!t->starved && !tls_has_more(t) && openssl.SSL_alloc_buffers(t->ssl))
+		(void)openssl.SSL_free_buffers(t->ssl);
 }

@@ -58,9 +58,9 @@ depends() { # depends BINARY
 
 	mkdir -p "$tmp/debian"
 	touch "$tmp/debian/control" # dpkg-shlibdeps wants a source package
-	if [ "${1##*/}" = paxfs ]; then # it loads RocksDB at run time
+	if [ "${1##*/}" = paxfs ]; then # it loads RocksDB and OpenSSL at run time
 		loaded=("$tmp/loaded")
-		/usr/bin/gcc -x c - -o "$tmp/loaded" -Wl,--no-as-needed -lrocksdb <<<'int main(void) {}'
+		/usr/bin/gcc -x c - -o "$tmp/loaded" -Wl,--no-as-needed -lrocksdb -lssl <<<'int main(void) {}'
 	fi
 	(cd "$tmp" && dpkg-shlibdeps -O "$1" "${loaded[@]}") | sed -n 's/^shlibs:Depends=//p'
 }

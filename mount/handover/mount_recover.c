@@ -204,7 +204,7 @@ static void end_views(struct mount *mt, uint32_t handles)
 	struct dead_views *d = mem_must_alloc(sizeof(*d) + handles * sizeof(d->nodes[0]));
 
 	d->first = mt->state->head->first_view;
-	d->last = mt->state->head->last_view;
+	d->last = mt->views->crashed_id = mt->state->head->last_view;
 	EACH_HANDLE(h, mt) {
 		if (h->object)
 			continue;

@@ -32,6 +32,7 @@ struct mount_channel {
 	bool closed;
 	bool by_ioctl; /* so the request may come through a read-only mount */
 	struct mount_tries tries;
+	uint64_t held; /* the id of its last held view */
 	LIST_ENTRY(mount_channel) link;
 };
 
@@ -162,6 +163,7 @@ static int begin(struct mount_channel *c, enum mount_view_kind kind, const char 
 	snprintf(v->label, sizeof(v->label), "%s", label);
 	v->holder = held ? c : NULL;
 	v->tries = &c->tries;
+	c->held = held ? v->id : c->held;
 	v->pid = held ? (uint32_t)c->who.pid : 0;
 	put_view(c, v);
 	return 0;
@@ -495,6 +497,16 @@ void mount__channels_close(struct mount *mt)
 
 	LIST_FOREACH(c, &mt->views->channels, link)
 		mount__channel_close(c);
+}
+
+bool mount__channels_held(const struct mount *mt, uint64_t view)
+{
+	const struct mount_channel *c;
+
+	LIST_FOREACH(c, &mt->views->channels, link)
+		if (c->held == view)
+			return true;
+	return false;
 }
 
 /* ---- upgrades ---- */

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/ioctl.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -103,6 +104,16 @@ static uint64_t child_of(struct mount *mt, uint64_t parent, const char *name)
 	return v ? NODE_OF_VIEW(v->id) : 0;
 }
 
+/* A program that works by paths must not take the loss of its view for the absence of a file. */
+static int errno_of_lookup(const struct mount_request *r)
+{
+	uint64_t id = head_of(r)->nodeid == NODE_VIEWS ? strtoull(body_of(r), NULL, 10) : 0;
+
+	return id && (id <= r->mount->views->crashed_id || mount__channels_held(r->mount, id))
+		       ? ESTALE
+		       : ENOENT;
+}
+
 static void lookup(const struct mount_request *r)
 {
 	struct fuse_entry_out e = {.entry_valid = VIEW_CACHE_S, .attr_valid = VIEW_CACHE_S};
@@ -120,7 +131,7 @@ static void lookup(const struct mount_request *r)
 	if (e.nodeid >= NODE_LATEST)
 		e.entry_valid = 0;
 	e.generation = mount__generation(r->mount, e.nodeid);
-	(void)send_reply(r, found ? 0 : ENOENT, &e, sizeof(e));
+	(void)send_reply(r, found ? 0 : errno_of_lookup(r), &e, sizeof(e));
 }
 
 static void read_link(const struct mount_request *r)

@@ -140,6 +140,7 @@ struct mount_views {
 	struct fiber_mutex diffing;
 	struct fiber_cond ended; /* one of `all` has */
 	uint64_t last_id, last_node;
+	uint64_t crashed_id; /* the last one before a crash; or 0 */
 	uint32_t generation; /* of the live tree's file handles: the same on each mount of it */
 	uint32_t nonce;	     /* for the generations of handles that end with this mount */
 	struct mount_slot slots[NODE_SLOTS];
@@ -267,6 +268,8 @@ static inline bool mount__view_hides_privileges(const struct mount_view *v)
 
 /* ---- mount_channel.c: control_protocol.h. Errors are positive errno values. ---- */
 int mount__channel_open(struct mount *mt, const struct fuse_ctx *who, struct mount_channel **out);
+/* Is @view the last one that an open channel has held? */
+bool mount__channels_held(const struct mount *mt, uint64_t view);
 /* @process: the kernel's lock owner, which all threads share. An ioctl does not tell it. */
 int mount__channel_write(struct mount_channel *c, uint32_t pid, uint64_t process, bool by_ioctl,
 			 struct slice request);

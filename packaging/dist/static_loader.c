@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "kv/engine/rocks/engine_rocks_library.h"
+#include "net/crypto.h"
 #include "observe/http_library.h"
 #include "tools/backup/archive_library.h"
 
@@ -67,6 +68,7 @@ static int plain_sync_range(int fd, off_t at, off_t len, unsigned flags)
 #define HTTP(name)    SYMBOL("MHD_" #name, MHD_##name)
 #define ARCHIVE(name) SYMBOL("archive_" #name, archive_##name)
 #define ROCKS(name)   SYMBOL("rocksdb_" #name, rocksdb_##name)
+#define OPENSSL(name) SYMBOL(#name, name)
 static struct symbol {
 	const char *name;
 	union {
@@ -79,6 +81,7 @@ static struct symbol {
 	SYMBOL("fsync", plain_fsync) SYMBOL("fdatasync", plain_fdatasync)
 	SYMBOL("sync_file_range", plain_sync_range)
 	HTTP_FUNCTIONS(HTTP) PAX_FUNCTIONS(ARCHIVE) COMPRESSION_FUNCTIONS(ARCHIVE) ROCKS_FUNCTIONS(ROCKS)
+	OPENSSL_FUNCTIONS(OPENSSL)
 };
 /* clang-format on */
 
@@ -92,7 +95,7 @@ void *static_load_module(const char *file, int mode)
 void *static_dlopen(const char *file, int mode)
 {
 	bool is_linked = file && (strstr(file, "libarchive.") || strstr(file, "libmicrohttpd.") ||
-				  strstr(file, "librocksdb."));
+				  strstr(file, "librocksdb.") || strstr(file, "libssl."));
 
 	(void)mode;
 	return is_linked ? symbols : NULL;

@@ -627,7 +627,8 @@ static void print_totals(const struct totals *t, double took)
 	       (unsigned long long)s->fs_judged);
 	if (s->views.committed)
 		printf("views: committed %llu (with staged data %llu, in pieces %llu, with "
-		       "reservations %llu, read-only %llu), conflicts %llu, unknown %llu, validated %llu\n",
+		       "reservations %llu, read-only %llu), conflicts %llu, unknown %llu, "
+		       "validated %llu\n",
 		       (unsigned long long)s->views.committed, (unsigned long long)s->views.staged,
 		       (unsigned long long)s->views.pieces, (unsigned long long)s->views.reserving,
 		       (unsigned long long)s->views.pinned, (unsigned long long)s->views.conflicts,

@@ -119,6 +119,14 @@ static const struct mount_row *whole_mount(const struct mount_table *t)
 	return best;
 }
 
+static int tell_failure(const char *path, const char *name)
+{
+	int why = errno;
+
+	return mounted_is_dead(path) ? CLI_FAILED
+				     : cli_error(CLI_FAILED, "%s: %s", name, strerror(why));
+}
+
 static int find_control(struct mount_table *t)
 {
 	const struct mount_row *whole = whole_mount(t);
@@ -137,7 +145,7 @@ static int find_control(struct mount_table *t)
 				 t->used->place, t->used->root);
 	n = getxattr(whole->place, CONTROL_XATTR, name, sizeof(name) - 1);
 	if (n < 0)
-		return cli_error(CLI_FAILED, "%s: %s", whole->place, strerror(errno));
+		return tell_failure(whole->place, whole->place);
 	t->whole = whole;
 	t->control = mem_must_printf("%s/%.*s", path_below(whole->place, "/"), (int)n, name);
 	return CLI_OK;
@@ -159,11 +167,10 @@ int mount_table_find(struct mount_table *t, const char *path)
 	unsigned id;
 	int rc = mount_table_read(t);
 
-	if (rc || mounted_is_dead(at))
-		return CLI_FAILED;
+	if (rc)
+		return rc;
 	if (!mount_id(at, &id))
-		return cli_error(CLI_FAILED, "%s: %s", path ? path : "the working directory",
-				 strerror(errno));
+		return tell_failure(at, path ? path : "the working directory");
 	t->used = paxfs_row(t, id);
 	if (!t->used && path)
 		return cli_error(CLI_FAILED, "%s is not in a paxfs mount", path);

@@ -655,6 +655,9 @@ void tsm_stats_get(const struct tsm *t, struct tsm_stats *out)
 	out->pins = t->pins.list.count;
 	out->claims = t->claims.count;
 	out->move = t->moves.last;
+	/* Meta cancels an open large commit whose client stops.
+	 * A decided one loses a piece with each step. */
 	for (const struct tx *tx = t->txs; tx && !out->oldest_prepared; tx = tx->hh.next)
-		out->oldest_prepared = tx->waiting ? 0 : tx->stamp;
+		if (!tx->waiting && !(tx->share && tx->share->state == SHARE_OPEN))
+			out->oldest_prepared = tx->stamp + (tx->share ? tx->share->count : 0);
 }

@@ -434,7 +434,7 @@ struct tsm_stats {
 	uint64_t prepared, waiting, locks, replies, reads_waiting;
 	uint64_t prepared_bytes;  /* of those that write: their commits store them a second time */
 	uint64_t kept_bytes;	  /* of the commands of all undecided transactions */
-	uint64_t oldest_prepared; /* its stamp; 0: none */
+	uint64_t oldest_prepared; /* changes when that transaction makes progress; 0: none */
 	uint64_t pins;
 	uint64_t claims, claims_granted, claims_refused, claims_wanted;
 	struct tsm_move move;

@@ -32,8 +32,9 @@
 	X(lru_cache_options_destroy) X(lru_cache_options_set_capacity) \
 	X(lru_cache_options_set_num_shard_bits) X(open) X(open_column_families) \
 	X(open_for_read_only_column_families) X(options_add_compact_on_deletion_collector_factory) \
-	X(options_create) X(options_create_copy) X(options_destroy) X(options_set_advise_random_on_open) \
-	X(options_set_arena_block_size) X(options_set_atomic_flush) X(options_set_blob_compression_type) \
+	X(options_create) X(options_create_copy) X(options_destroy) \
+	X(options_set_advise_random_on_open) X(options_set_arena_block_size) \
+	X(options_set_atomic_flush) X(options_set_blob_compression_type) \
 	X(options_set_blob_file_size) X(options_set_blob_gc_age_cutoff) \
 	X(options_set_blob_gc_force_threshold) X(options_set_block_based_table_factory) \
 	X(options_set_bytes_per_sync) X(options_set_compression) X(options_set_compression_per_level) \

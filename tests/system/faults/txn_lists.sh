@@ -49,11 +49,11 @@ test_start() {
 }
 
 test_the_history_is_serialisable() {
-	local fault mode
+	local fault mode mount
 
 	PAXFS_ENDPOINTS=$(store_endpoints)
 	export PAXFS_ENDPOINTS
-	for _ in 1 2 3; do client_start "$MNT" && client_start "$MNT2"; done
+	for mount in "$MNT"{,,} "$MNT2"{,,}; do client_start "$mount"; done
 	until_true 30 test -e "$T/history.6"
 	for _ in $(seq "${LIST_ROUNDS:-2}"); do
 		for fault in move_a_list kill_a_node kill_a_client kill_a_server; do

@@ -40,7 +40,7 @@ same() { diff -a <(describe "$1") <(describe "$2"); }
 
 test_start() {
 	for tool in bsdtar zstd; do command -v $tool || die "$tool is missing: run ./deps.sh"; done
-	! ldd "$PAXFS" | grep -E 'libarchive|librocksdb' || die "that library is linked, which slows the start of every command"
+	! ldd "$PAXFS" | grep -E 'libarchive|librocksdb|libssl|libcrypto' || die "that library is linked, which slows the start of every command"
 	"$PAXFS" local up --data "$OTHER/data" --mount "$OTHER/mnt" --nodes 1 --groups 2 &
 	store_up 3 4
 	wait $!

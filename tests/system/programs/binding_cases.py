@@ -1,6 +1,8 @@
 """binding_cases.py DIR SAME_ON_ANOTHER_MOUNT SAME_ON_A_READ_ONLY_MOUNT: the cases of paxfs.py."""
 
 import errno
+import os
+import subprocess
 import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -59,6 +61,13 @@ class Cases(unittest.TestCase):
         with self.assertRaises(OSError) as caught:
             paxfs.run(HERE, count, read_only=True)
         self.assertEqual(caught.exception.errno, errno.EROFS)
+
+    def test_an_aborted_view_denies_no_file(self) -> None:
+        def aborted(view: Path) -> None:
+            subprocess.run([os.environ["PAXFS"], "txn", "abort", view], check=True)
+            self.assertRaisesRegex(OSError, "Stale", (view / "n").exists)
+
+        self.assertRaisesRegex(paxfs.Error, "no open transaction", paxfs.run, HERE, aborted)
 
     def test_refusals(self) -> None:
         self.assertRaisesRegex(paxfs.Error, "not in a whole", paxfs.run, "/", count)

@@ -1,6 +1,6 @@
 #!/bin/bash
 # The benchmarks of paxfs (`make bench`): run.sh [SECTION...], see bench/README.md.
-# Sections: kv txn paxos cost access tls fs shared claims far large calls watchers confined wired day backup failover snapshots moves shard idle disks size (default: all but size, or SECTIONS="kv txn").
+# Sections: kv txn paxos cost access tls fs shared busy claims far large calls watchers confined wired day backup failover snapshots moves shard idle disks size (default: all but size, or SECTIONS="kv txn").
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(dirname "$here")
@@ -17,6 +17,7 @@ usage() {
 		tls       CPU time of the busiest threads for a large file over TLS and TCP
 		fs        the file system, beside the other PEERS
 		shared    two mounts create and stat in one directory
+		busy      paxfs txn: its fixed cost, shells that count up one file, the pause for --read-only
 		claims    cache=fsync removes a default mount's tree; a default mount waits for its claims
 		far       tar -x on a mount that is far from its nodes, with and without cache=fsync
 		large     large files: speed against the disk and MooseFS, CPU time, bytes written and read
@@ -330,6 +331,8 @@ store_down() { # the file system is measured without a second store beside it
 . "$here/tls.sh"
 # shellcheck source=bench/shared.sh
 . "$here/shared.sh"
+# shellcheck source=bench/busy.sh
+. "$here/busy.sh"
 # shellcheck source=bench/claims.sh
 . "$here/claims.sh"
 # shellcheck source=bench/large.sh
@@ -368,11 +371,11 @@ fi
 if [ ${#sections[@]} -gt 0 ]; then
 	asked=1
 else
-	sections=(kv txn paxos cost access tls fs shared claims far large calls watchers confined wired day backup failover snapshots moves shard idle disks)
+	sections=(kv txn paxos cost access tls fs shared busy claims far large calls watchers confined wired day backup failover snapshots moves shard idle disks)
 fi
 for s in "${sections[@]}"; do
 	case $s in
-	kv | txn | paxos | cost | access | tls | fs | shared | claims | far | large | calls | watchers | confined | wired | day | backup | failover | snapshots | moves | shard | idle | disks | size) ;;
+	kv | txn | paxos | cost | access | tls | fs | shared | busy | claims | far | large | calls | watchers | confined | wired | day | backup | failover | snapshots | moves | shard | idle | disks | size) ;;
 	-h | --help)
 		usage
 		exit 0
@@ -402,6 +405,7 @@ for s in "${sections[@]}"; do
 	tls) section_tls ;;
 	fs) section_fs ;;
 	shared) section_shared ;;
+	busy) section_busy ;;
 	claims) section_claims ;;
 	far) section_far ;;
 	large) section_large ;;

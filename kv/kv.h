@@ -53,6 +53,7 @@ struct kv_client_config {
 	bool session;			 /* register with meta and keep alive (mounts; writers) */
 	bool knows_volumes;		 /* a mount says so in the record of its session */
 	bool outwaits_claims; /* an exec that waits for a claim may take a dozen timeouts */
+	bool is_impatient;    /* the timeout also ends a wait for a reservation */
 	uint64_t session_ns; /* others close it after so long a silence; 0: the default */
 	uint64_t deferral_ns; /* a longer silence, allowed while the session obstructs nobody; or 0 */
 	uint64_t lock_deferral_ns; /* instead: the same, but only after kv_client_note_locks */

@@ -29,6 +29,9 @@ void kv_reservations_end(struct kv_reservations *r); /* takes NULL; calls under 
 int kv_reserve(struct kv_reservations *r, const struct kv_reserve_key *k);
 bool kv_reservations_expired(const struct kv_reservations *r); /* they have delayed others too long */
 
+/* Grows several times a second while a call of @c waits for a reservation. Takes NULL. */
+uint64_t kv_client_reservation_waits(const struct kv_client *c);
+
 typedef void kv_reservation_fn(void *ctx, const struct kv_reservation *r);
 /* Shows all that wait in @group, those that they wait for, and some more of each holder. */
 int kv_client_reservations(struct kv_client *c, uint32_t group, kv_reservation_fn *fn, void *ctx);

@@ -156,6 +156,7 @@ struct kv_snap_keeper { /* zero-initialise */
 	uint64_t began_ns;		   /* its first round */
 	uint64_t cut_ns, unnamed_space_ns; /* the next cut, and look at the space: not earlier */
 	uint32_t unnamed_tries;
+	bool lacks_space; /* at the last look */
 	bool spares; /* a pin without a record, whose readers may still come */
 };
 /* One round: takes, drops and expires snapshots, and compares the catalog with the groups. Then waits

@@ -5,6 +5,7 @@
 //     });
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { Buffer } from 'node:buffer';
+import { writeSync } from 'node:fs';
 import { open, realpath, stat } from 'node:fs/promises';
 import { basename, dirname, join, relative } from 'node:path';
 import process from 'node:process';
@@ -45,7 +46,7 @@ async function exchange(channel, request) {
 	const buffer = Buffer.allocUnsafeSlow(3 << 16).subarray(1 << 16, 2 << 16);
 	const records = [];
 
-	await channel.write(`${request}\0`);
+	writeSync(channel.fd, `${request}\0`); // it never waits, and all threads may be waiting for this view
 	while (records.at(-1)?.[0] !== 'end') {
 		try {
 			const { bytesRead } = await channel.read(buffer);

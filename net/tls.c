@@ -70,8 +70,8 @@ struct tls *tls_new(const struct net_badge *b, bool is_server, tls_send_fn *send
 	struct tls *t = mem_must_alloc(sizeof(*t));
 	BIO *bio;
 
-	*t = (struct tls){.ssl = openssl.SSL_new(badge_context(b)), .send = send, .ctx = ctx};
 	pthread_once(&once, make_bio_method);
+	*t = (struct tls){.ssl = openssl.SSL_new(badge_context(b)), .send = send, .ctx = ctx};
 	bio = openssl.BIO_new(bio_method);
 	crypto_must(t->ssl && bio);
 	openssl.BIO_set_data(bio, t);

@@ -121,7 +121,9 @@ static int try_change(struct attempt *t, const struct fs_call *call)
 	struct fs_call probe = {.verb = FS_STAT, .items = &top, .count = 1};
 	struct serve_request q = {.call = *call};
 	struct slice rest = piece.value;
-	uint64_t limit_ns = u64_min(t->c->timeout_ns ? t->c->timeout_ns : UINT64_MAX, SERVE_CALL_NS_MAX);
+	uint64_t limit_ns =
+		u64_min(t->c->timeout_ns ? t->c->timeout_ns + t->c->extra_ns : UINT64_MAX,
+			SERVE_CALL_NS_MAX);
 	int err = t->c->proven ? 0 : try_read(t, &probe);
 
 	while (!err && rest.len > FS_CALL_PART && call->verb == FS_PUT) {

@@ -11,6 +11,7 @@ struct serve_client { /* borrows everything; makes one call at a time */
 	struct env *env;
 	const struct kv_layout *layout;
 	uint64_t timeout_ns; /* 0: none */
+	uint64_t extra_ns;   /* for a change, which may wait for a reservation */
 	/* Of at most KV_SNAP_NAME_MAX bytes, for STAT, GET, MGET and LIST; NULL: the live tree.
 	 * ERR_STALE: it is not published, or there is none. */
 	const char *snapshot;

@@ -76,6 +76,7 @@ void fs__pending_hurry(struct fs *fs); /* all are due */
  * all of an inode. ERR_INTERRUPTED, ERR_TIMEOUT. */
 int fs__settle_first(struct fs *fs, struct fs_node *n);
 int fs__settle(struct fs *fs, fs_ino ino);
+int fs__settle_within(struct fs *fs, fs_ino ino, uint64_t ns);
 int fs__settle_writer(struct fs_file *f);	    /* and the failure, if @f has failed */
 int fs__settle_to_empty(struct fs *fs, fs_ino ino); /* and reports a loss of permissions */
 /* The same, but a dropped batch is an error. For one inode, so is a failed writer that is still

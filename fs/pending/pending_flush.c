@@ -6,6 +6,7 @@
 #include "fs/pending/pending.h"
 #include "fs/quota.h"
 #include "fs/rights/rights.h"
+#include "kv/reserve.h"
 #include "kv/ahead.h"
 
 #define NO_FIBER_NS (10 * NS_PER_MS) /* without memory for a fiber: the next try */
@@ -394,15 +395,18 @@ void fs__pending_close(struct fs_file *f)
 
 /* ---- waiting ---- */
 
+constexpr uint64_t USUAL_NS = UINT64_MAX; /* as a limit: the mount's timeout */
+
 /* For @last and the earlier batches of its inode; NULL: for all. *@failure: of one that was
  * dropped. */
-static int await(struct fs *fs, struct fs_batch *last, uint64_t wait_ns, int *failure)
+static int await(struct fs *fs, struct fs_batch *last, uint64_t limit_ns, int *failure)
 {
+	uint64_t wait_ns = limit_ns == USUAL_NS ? fs->o.flush_wait_ns : limit_ns;
 	struct fs_flush_wait w = {.number = fs->pending.last};
-	uint64_t deadline_ns = FIBER_NO_DEADLINE;
 	struct trace_span span;
 	struct fs_batch *b;
-	int err = 0;
+	uint64_t waits;
+	int err;
 
 	if (last) {
 		w.node = last->node;
@@ -416,12 +420,16 @@ static int await(struct fs *fs, struct fs_batch *last, uint64_t wait_ns, int *fa
 	}
 	if (w.left == 0)
 		return 0;
-	if (wait_ns)
-		deadline_ns = env_mono_ns(fs->b.env) + wait_ns;
 	LIST_INSERT_HEAD(&fs->pending.waits, &w, link);
 	trace_enter(&span, (struct trace_place){.where = TRACE_QUEUE});
-	while (w.left > 0 && !err)
-		err = fiber_cond_wait(&w.flushed, deadline_ns);
+	do { /* the mount's timeout is for a store that does not answer */
+		uint64_t deadline_ns = wait_ns ? env_mono_ns(fs->b.env) + wait_ns : FIBER_NO_DEADLINE;
+
+		waits = kv_client_reservation_waits(fs->b.client);
+		for (err = 0; w.left > 0 && !err;)
+			err = fiber_cond_wait(&w.flushed, deadline_ns);
+	} while (err == ERR_TIMEOUT && limit_ns == USUAL_NS &&
+		 waits != kv_client_reservation_waits(fs->b.client));
 	trace_leave(&span);
 	LIST_REMOVE(&w, link);
 	if (failure)
@@ -431,19 +439,24 @@ static int await(struct fs *fs, struct fs_batch *last, uint64_t wait_ns, int *fa
 
 int fs__settle_first(struct fs *fs, struct fs_node *n)
 {
-	return await(fs, n->pending->first, fs->o.flush_wait_ns, NULL);
+	return await(fs, n->pending->first, USUAL_NS, NULL);
+}
+
+int fs__settle_within(struct fs *fs, fs_ino ino, uint64_t ns)
+{
+	const struct fs_node *n = fs->stats.pending_files > 0 ? fs__node_find(fs, ino) : NULL;
+
+	return n && n->pending ? await(fs, newest(n), ns, NULL) : 0;
 }
 
 int fs__settle(struct fs *fs, fs_ino ino)
 {
-	const struct fs_node *n = fs->stats.pending_files > 0 ? fs__node_find(fs, ino) : NULL;
-
-	return n && n->pending ? await(fs, newest(n), fs->o.flush_wait_ns, NULL) : 0;
+	return fs__settle_within(fs, ino, USUAL_NS);
 }
 
 int fs_flush_all(struct fs *fs)
 {
-	int err = fs->claims ? fs_drain(fs) : await(fs, NULL, fs->o.flush_wait_ns, NULL);
+	int err = fs->claims ? fs_drain(fs) : await(fs, NULL, USUAL_NS, NULL);
 
 	return err == ERR_IO ? 0 : err;
 }
@@ -471,7 +484,7 @@ int fs__sync(struct fs *fs, fs_ino ino)
 	if (n && n->failed > 0)
 		failure = n->failure;
 	else if (n && n->pending)
-		err = await(fs, newest(n), fs->o.flush_wait_ns, &failure);
+		err = await(fs, newest(n), USUAL_NS, &failure);
 	if (!err)
 		err = take_loss(fs, find_loss(fs, ino));
 	return err ? err : failure;
@@ -479,7 +492,7 @@ int fs__sync(struct fs *fs, fs_ino ino)
 
 int fs__sync_all(struct fs *fs)
 {
-	int failure = 0, err = await(fs, NULL, fs->o.flush_wait_ns, &failure);
+	int failure = 0, err = await(fs, NULL, USUAL_NS, &failure);
 
 	return err ? err : failure;
 }

@@ -133,8 +133,11 @@ static int fetch_live(struct fs_view *v, const struct txn_mini *m, struct txn_re
 	uint64_t changes;
 	int err;
 
-	for (uint32_t i = 0; i < m->read_count; i++)
+	for (uint32_t i = 0; i < m->read_count; i++) {
 		view__reserve(v, &m->reads[i]);
+		if (key_kind(m->reads[i].key) == FS_KIND_INODE)
+			view__settle_file(v, view__parts(m->reads[i].key).number);
+	}
 	changes = v->moment.changes;
 	err = read_live(v, m, r);
 	for (uint32_t i = 0; !err && i < m->read_count; i++) {

@@ -126,7 +126,9 @@ void view__reserve_begin(struct fs_view *v);
 void view__reserve_end(struct fs_view *v); /* never blocks */
 void view__reserve(struct fs_view *v, const struct txn_read *read);
 enum fs_view_cause view__cause(const struct fs_view *v, struct slice key); /* @key may be empty */
-int view__settle_used(struct fs_view *v); /* stores the live file system's changes of its inodes */
+/* These store pending changes of the live file system: before a fetch, and before a check. */
+void view__settle_file(struct fs_view *v, fs_ino ino);
+int view__settle_used(struct fs_view *v);
 
 /* ---- view_stage.c ---- */
 void view__stage_note(struct fs_view *v, struct txn_entry *e, bool wanted);

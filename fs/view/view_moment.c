@@ -188,6 +188,9 @@ static int prove(struct fs_view *v)
 
 	if (err || (v->moment.is_unchecked && !v->moment.is_last))
 		return err;
+	err = view__settle_used(v);
+	if (err)
+		return err;
 	do {
 		busy_count = v->moment.busy_count;
 		err = busy_count > 0 ? check_busy(v) : 0;

@@ -8,6 +8,7 @@
 #include "kv/reserve.h"
 
 constexpr uint64_t SILENCE_NS = 1500 * NS_PER_MS; /* it doubles with each try that has given way */
+constexpr uint64_t SETTLE_NS = 2 * NS_PER_S; /* a pending write may wait for a younger holder */
 
 /* A waiting move holds the kernel's rename mutex. A program of the view may wait for that mutex, and
  * then the mount hears nothing from it. */
@@ -83,19 +84,37 @@ static struct slice prefix_of(const struct txn_read *read)
 	return slice_of(read->key.p, is_name ? FS_DENTRY_HEAD : FS_KEY_HEAD);
 }
 
-/* Others replace a file through its name, and path walks share the names of directories. */
-static bool is_name_of_file(struct fs_view *v, const struct txn_read *read)
+/* Zeros: it is absent. */
+static struct fs_dentry live_dentry(struct fs_view *v, const struct txn_read *read)
 {
-	struct fs_dentry d;
+	struct fs_dentry d = {0};
 	struct fs_op op;
-	bool is;
 
 	fs__op_begin(&op, v->live);
 	txn_get(&op.m, read->key);
-	is = fs__op_read(&op) == 0 && fs__op_value(&op, 0)->status == 0 &&
-	     fs__dentry_decode(fs__op_value(&op, 0)->value, &d) == 0 && d.type != DT_DIR;
+	if (fs__op_read(&op) == 0 && fs__op_value(&op, 0)->status == 0)
+		(void)fs__dentry_decode(fs__op_value(&op, 0)->value, &d);
 	fs__op_end(&op);
-	return is;
+	return d;
+}
+
+static bool owns(const struct fs_view *v, const struct fs_inode *rec)
+{
+	return v->reserve.user.cred.uid == 0 || v->reserve.user.cred.uid == rec->uid;
+}
+
+/* Sets `is_alone`. False: the sticky bit of @dir keeps the user from changing those names. */
+static bool judge_names(struct fs_view *v, const struct txn_read *read, const struct fs_inode *dir,
+			struct kv_reserve_key *k)
+{
+	struct fs_dentry d = read->kind == TXN_GET ? live_dentry(v, read) : (struct fs_dentry){0};
+	bool is_listing = k->prefix.len == FS_KEY_HEAD;
+	struct fs_inode rec;
+
+	k->is_alone = is_listing || (d.ino && d.type != DT_DIR); /* path walks share the others */
+	if (!(dir->perm & S_ISVTX) || owns(v, dir))
+		return true;
+	return !is_listing && (!d.ino || (fs__inode_get(v->live, d.ino, &rec) == 0 && owns(v, &rec)));
 }
 
 static int reserve(struct fs_view *v, const struct txn_read *read, struct fs_key_parts p)
@@ -108,8 +127,7 @@ static int reserve(struct fs_view *v, const struct txn_read *read, struct fs_key
 	bool may = !err && may_write(v, p.number, &rec);
 
 	if (may && p.kind == FS_KIND_DENTRY)
-		k.is_alone = read->kind == TXN_GET ? is_name_of_file(v, read)
-						   : k.prefix.len == FS_KEY_HEAD;
+		may = judge_names(v, read, &rec, &k);
 	if (err || v->ended || fiber_interrupted())
 		return 0;
 	if (!may) {
@@ -122,7 +140,7 @@ static int reserve(struct fs_view *v, const struct txn_read *read, struct fs_key
 	}
 	if (k.mode == KV_RESERVE_FILE && v->live->o.cache_close) {
 		view__object(v, p.number)->reserved = true;
-		(void)fs__settle(v->live, p.number);
+		view__settle_file(v, p.number);
 	}
 	return v->reserve.held ? kv_reserve(v->reserve.held, &k) : 0;
 }
@@ -174,7 +192,13 @@ bool fs__view_reserves(const struct fs *live, fs_ino ino)
 	return false;
 }
 
-/* The others may be waiting for a younger holder, which waits for this one. */
+void view__settle_file(struct fs_view *v, fs_ino ino)
+{
+	if (fs__settle_within(v->live, ino, SETTLE_NS) != 0)
+		v->moment.is_due = true;
+}
+
+/* A conflict is certain then, and those changes may be waiting for the view's reservations. */
 int view__settle_used(struct fs_view *v)
 {
 	uint64_t last = v->live->pending.last;
@@ -187,6 +211,7 @@ int view__settle_used(struct fs_view *v)
 			b = TAILQ_NEXT(b, link);
 		if (!b || b->number > last)
 			break;
+		view__reserve_end(v);
 		err = fs__settle(v->live, b->node->ino);
 	}
 	return err;

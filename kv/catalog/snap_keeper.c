@@ -83,6 +83,8 @@ static bool is_garbage(const struct round *r, const struct tsm_pin *p)
 
 	if (s)
 		return s->state == KV_SNAP_FAILED || s->state == KV_SNAP_DROPPING;
+	if (p->is_unnamed && KV_CLUSTER_NUMBER(p->id) < r->number)
+		return true;
 	return KV_CLUSTER_NUMBER(p->id) == r->number && (uint32_t)p->id <= r->head.attempts &&
 	       !kv__unnamed_needs(r->c, r->k, p);
 }
@@ -179,7 +181,7 @@ static void adopt_one(struct round *r)
 	for (const struct snap_group *g = r->survey.groups; g < r->survey.groups + r->survey.count; g++)
 		for (const struct tsm_pin *p = g->pins.items; p < g->pins.items + g->pins.count; p++)
 			if (KV_CLUSTER_NUMBER(p->id) < r->number && !record_of(r, p->id) &&
-			    !g->pins.vacant) {
+			    !g->pins.vacant && !p->is_unnamed) {
 				adopt(r, p);
 				return;
 			}
@@ -325,7 +327,8 @@ static void reconcile(struct round *r)
 	if (r->survey_err || pending)
 		r->k->survey_ns = 0;
 	/* Its cut would lift the bar against claims that a pending snapshot has set. */
-	if (kv__unnamed_is_asked(r->k) && (!pending || r->survey.patient))
+	if (kv__unnamed_is_asked(r->k) && (!pending || r->survey.patient) &&
+	    r->sites.own.state == KV_SITE_SOURCE)
 		kv__unnamed_take(r->k, &r->survey, r->number, r->survey_err);
 	kv__snap_survey_release(&r->survey);
 }

@@ -198,11 +198,12 @@ void kv__unnamed_keep(struct kv_client *c, struct kv_snap_keeper *k, const struc
 	FOR_READERS(r, k) {
 		if (r->state == ASKING && site->state != KV_SITE_SOURCE)
 			let_go(k, r, ERR_UNSUPPORTED);
-		reads |= r->state == READING;
+		reads |= r->state != FAILED;
 	}
 	if (!reads || now_ns < k->unnamed_space_ns)
 		return;
-	if (lacks_space(c, k))
+	k->lacks_space = lacks_space(c, k);
+	if (k->lacks_space)
 		fail_all(k, UNNAMED_NO_SPACE);
 	/* A node that is down delays the look, which must not take up all rounds. */
 	k->unnamed_space_ns = now_ns + NS_PER_S / 2 + 4 * (env_mono_ns(c->cfg.env) - now_ns);
@@ -261,11 +262,19 @@ void kv__unnamed_take(struct kv_snap_keeper *k, struct snap_survey *s, uint32_t 
 	uint64_t id = KV_FIRST_VERSION(number), now_ns = env_mono_ns(env);
 	struct buf claimed = BUF_INIT;
 
-	if (now_ns < k->cut_ns && fiber_sleep(k->cut_ns - now_ns) != 0)
+	if (now_ns + PACE_NS < k->cut_ns ||
+	    (now_ns < k->cut_ns && fiber_sleep(k->cut_ns - now_ns) != 0))
 		return;
-	k->cut_ns = env_mono_ns(env) + PACE_NS;
+	if (k->lacks_space) {
+		fail_all(k, UNNAMED_NO_SPACE);
+		return;
+	}
 	if (!err)
 		err = cut(k, s, &id, &claimed);
+	/* A failed attempt may have held the other groups all the time. They get twice as long. */
+	k->cut_ns = env_mono_ns(env) + PACE_NS;
+	if (err && err != ERR_WOULD_BLOCK)
+		k->cut_ns += 2 * kv__snap_hold_ms(k->unnamed_tries) * NS_PER_MS;
 	k->unnamed_tries = err ? k->unnamed_tries + (err != ERR_WOULD_BLOCK) : 0;
 	FOR_READERS(r, k) {
 		uint64_t waited_ns = env_mono_ns(env) - r->since_ns;

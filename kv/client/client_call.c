@@ -208,7 +208,7 @@ static int after_reservation(struct attempt *a)
 
 	c->reservation_waits++;
 	c->leader[a->group] = a->node;
-	if (c->cfg.outwaits_claims)
+	if (!c->cfg.is_impatient)
 		a->deadline_ns = u64_max(a->deadline_ns, kv__deadline(c));
 	return env_mono_ns(c->cfg.env) >= a->deadline_ns ? ERR_TIMEOUT : 0;
 }

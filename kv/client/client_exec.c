@@ -345,7 +345,7 @@ static int exec(struct kv_client *c, const struct txn_mini *m, uint64_t client,
 		err = try_once(&w, r);
 		if (err)
 			break;
-		if (c->cfg.outwaits_claims && c->reservation_waits != waits)
+		if (!c->cfg.is_impatient && c->reservation_waits != waits)
 			w.deadline_ns = kv__deadline(c);
 		if (r->status == ERR_ABORTED && m->mut_count > 0 && w.part_count > 1)
 			await_participants(&w);

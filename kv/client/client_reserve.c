@@ -171,8 +171,13 @@ void kv__await_reservations(struct kv_client *c, const uint32_t *groups, uint32_
 	uint64_t waits = c->reservation_waits;
 
 	(void)kv_fan_out(count, await_in, &(struct await){c, groups, age, *deadline_ns});
-	if (c->cfg.outwaits_claims && c->reservation_waits != waits)
+	if (!c->cfg.is_impatient && c->reservation_waits != waits)
 		*deadline_ns = kv__deadline(c);
+}
+
+uint64_t kv_client_reservation_waits(const struct kv_client *c)
+{
+	return c ? c->reservation_waits : 0;
 }
 
 int kv_client_reservations(struct kv_client *c, uint32_t group, kv_reservation_fn *fn, void *ctx)

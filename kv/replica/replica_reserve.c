@@ -104,7 +104,8 @@ void kv_replica_reserve(struct kv_replica *r, const struct kv_caller *c,
 		return;
 	}
 	reservations_call(r->reservations, c, q, time_of(r, t));
-	kv__reserve_examine(r, t);
+	if (q->op != KV_RESERVE_RENEW)
+		kv__reserve_examine(r, t);
 }
 
 /* ---- commands ---- */

@@ -35,7 +35,8 @@ struct holder {
 	uint64_t token, ticket, session;
 	uint32_t pass, pid, count;
 	uint64_t heard_ns;
-	uint64_t awaited_ns; /* since when it has delayed others; 0: never */
+	uint64_t awaited_ns; /* since when it has delayed others without a break; or 0 */
+	uint64_t blocked_ns; /* when it last did */
 	bool expired;	     /* it has no hold, and gets none */
 	SLIST_HEAD(, hold) holds;
 	LIST_ENTRY(holder) link;
@@ -43,7 +44,7 @@ struct holder {
 
 struct item {
 	struct item_key key;
-	LIST_HEAD(, hold) holds;
+	LIST_HEAD(, hold) holds; /* by ticket */
 	UT_hash_handle hh;
 };
 
@@ -157,7 +158,10 @@ static bool is_active(const struct hold *h)
 
 static void note_awaited(const struct hold *h, uint64_t now_ns)
 {
-	if (!h->ask && !h->holder->awaited_ns)
+	if (h->ask)
+		return;
+	h->holder->blocked_ns = now_ns;
+	if (!h->holder->awaited_ns)
 		h->holder->awaited_ns = now_ns;
 }
 
@@ -245,7 +249,7 @@ static struct hold *hold_get(struct reservations *t, struct holder *o,
 {
 	struct item_key key = key_of(q->key.prefix, q->key.prefix.len);
 	struct item *it = item_find(t, key);
-	struct hold *h;
+	struct hold *h, *before = NULL;
 
 	if (!it) {
 		it = mem_must_alloc(sizeof(*it));
@@ -253,9 +257,11 @@ static struct hold *hold_get(struct reservations *t, struct holder *o,
 		HASH_ADD(hh, t->items, key, sizeof(key), it);
 		t->places[be16_get(key.bytes)]++;
 	}
-	LIST_FOREACH(h, &it->holds, of_item)
+	LIST_FOREACH(h, &it->holds, of_item) {
 		if (h->holder == o)
 			return h;
+		before = h->holder->ticket <= o->ticket ? h : before;
+	}
 	h = mem_must_alloc(sizeof(*h));
 	*h = (struct hold){.holder = o,
 			   .item = it,
@@ -265,7 +271,10 @@ static struct hold *hold_get(struct reservations *t, struct holder *o,
 	*h->ask = (struct ask){.hold = h, .hurries = q->key.hurries};
 	TAILQ_INSERT_TAIL(&t->asks, h->ask, link);
 	SLIST_INSERT_HEAD(&o->holds, h, of_holder);
-	LIST_INSERT_HEAD(&it->holds, h, of_item);
+	if (before)
+		LIST_INSERT_AFTER(before, h, of_item);
+	else
+		LIST_INSERT_HEAD(&it->holds, h, of_item);
 	o->count++;
 	t->hold_count++;
 	return h;
@@ -289,31 +298,45 @@ static void reserve(struct reservations *t, struct holder *o, const struct kv_ca
 		t->io.answer(t->io.ctx, c, 0);
 }
 
+/* The first hold of an item that is alone. All later ones wait for it, so only its ask looks further. */
+static const struct hold *first_alone(const struct item *it)
+{
+	const struct hold *h = LIST_FIRST(&it->holds);
+
+	while (!h->is_alone)
+		h = LIST_NEXT(h, of_item);
+	return h;
+}
+
+static const struct hold *holder_in_the_way(struct reservations *t, struct ask *a, uint64_t now_ns)
+{
+	const struct hold *h = a->hold->is_alone ? first_alone(a->hold->item) : NULL;
+
+	if (h != a->hold)
+		return h;
+	do
+		h = LIST_NEXT(h, of_item);
+	while (h && !(h->is_alone && is_active(h)));
+	if (h && !a->polite_ns)
+		a->polite_ns = now_ns + POLITE_NS;
+	return h && !is_due(t, a->polite_ns, now_ns) ? h : NULL;
+}
+
 static bool is_behind_others(struct reservations *t, struct ask *a, uint64_t now_ns)
 {
-	const struct hold *h = a->hold, *other;
+	const struct hold *h = a->hold, *other = holder_in_the_way(t, a, now_ns);
 	const struct writer *w;
 
-	a->blocker = 0;
-	LIST_FOREACH(other, &h->item->holds, of_item) {
-		if (other == h || !h->is_alone || !other->is_alone)
-			continue;
-		if (other->holder->ticket >= h->holder->ticket) {
-			if (!is_active(other))
-				continue;
-			a->polite_ns = a->polite_ns ? a->polite_ns : now_ns + POLITE_NS;
-			if (is_due(t, a->polite_ns, now_ns))
-				continue;
-		}
+	a->blocker = other ? other->holder->session : 0;
+	if (other) {
 		note_awaited(other, now_ns);
-		if (!a->blocker || !other->ask)
-			a->blocker = other->holder->session;
+		return true;
 	}
 	TAILQ_FOREACH(w, &t->writers, link)
 		if (w->rank < h->holder->ticket && w->present_ns > now_ns &&
 		    memcmp(&w->key, &h->item->key, sizeof(w->key)) == 0)
 			return true;
-	return a->blocker != 0;
+	return false;
 }
 
 static void examine_ask(struct reservations *t, struct ask *a, struct reservations_time now)
@@ -370,19 +393,18 @@ static struct writer *writer_new(struct reservations *t, const struct tsm_writer
 	return w;
 }
 
-/* A hold of @key with a ticket below @rank, that @u meets; a granted one if there is any. */
+/* The oldest hold of @key with a ticket below @rank, that @u meets. */
 static const struct hold *older_hold(const struct reservations *t, struct item_key key, uint64_t rank,
 				     const struct txn_mut *u)
 {
 	const struct item *it = item_find(t, key);
-	const struct hold *found = NULL;
 
-	for (const struct hold *h = it ? LIST_FIRST(&it->holds) : NULL; h; h = LIST_NEXT(h, of_item))
-		if (h->holder->ticket < rank && (!found || !h->ask) &&
-		    (is_active(h) || !h->ask->polite_ns) &&
+	for (const struct hold *h = it ? LIST_FIRST(&it->holds) : NULL; h && h->holder->ticket < rank;
+	     h = LIST_NEXT(h, of_item))
+		if ((is_active(h) || !h->ask->polite_ns) &&
 		    (!u || reservation_meets(slice_of(key.bytes, key.len), h->mode, u)))
-			found = h;
-	return found;
+			return h;
+	return NULL;
 }
 
 static const struct hold *hold_in_the_way(const struct reservations *t, const struct tsm_writer *x,
@@ -518,6 +540,8 @@ bool reservations_examine(struct reservations *t, struct reservations_time now)
 
 	t->deadline_ns = UINT64_MAX;
 	LIST_FOREACH_SAFE(o, &t->holders, link, next_holder) {
+		if (now.mono_ns >= o->blocked_ns + RANK_NS)
+			o->awaited_ns = 0;
 		if (is_due(t, o->heard_ns + KV_RESERVE_SILENCE_NS, now.mono_ns)) {
 			holder_free(t, o, ERR_BUSY);
 		} else if (o->awaited_ns &&

@@ -110,7 +110,10 @@ static void put_conflict(void *ctx, const char *path, bool locked)
 
 static void put_cause(void *ctx, enum fs_view_cause cause)
 {
-	put(ctx, mount__view_cause(cause), "cause ");
+	struct mount_channel *c = ctx;
+
+	c->tries.cause = cause;
+	put(c, mount__view_cause(cause), "cause ");
 }
 
 static void put_progress(void *ctx, uint64_t done, uint64_t total)

@@ -155,8 +155,8 @@ const char *mount__view_cause(enum fs_view_cause cause)
 			"waited on the same mount, and blocked all such moves there: run it on "
 			"another mount",
 		[FS_VIEW_CLAIMED] =
-			"claim a mount with cache=fsync had changes of those files in its "
-			"memory: run it again",
+			"claim a mount with cache=fsync had claimed those files, and they have "
+			"changed since: run it again",
 	};
 
 	return texts[cause];

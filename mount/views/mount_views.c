@@ -154,7 +154,7 @@ static int open_view(struct mount *mt, const struct fuse_ctx *who, enum mount_vi
 	struct proc_status p;
 	int err;
 
-	if (kind == VIEW_READ_ONLY || (tries->ticket && !tries->has_changed)) {
+	if (kind == VIEW_READ_ONLY || (tries->cause && !tries->has_changed)) {
 		o.mode = kind == VIEW_READ_ONLY ? FS_VIEW_READ_ONLY : FS_VIEW_PINNED;
 		err = fs_view_begin(mt->fs, &o, out);
 		if (!err || kind == VIEW_READ_ONLY)
@@ -223,7 +223,7 @@ static void note_try(const struct mount_view *v, bool lost)
 
 	if (lost)
 		*t = (struct mount_tries){true, t->has_changed || !s.only_read,
-					  s.ticket ? s.gave_way : t->gave_way,
+					  s.ticket ? s.gave_way : t->gave_way, t->cause,
 					  s.ticket ? s.ticket : t->ticket};
 	else
 		*t = (struct mount_tries){0};

@@ -64,6 +64,7 @@ struct mount_tries { /* what a channel knows of the earlier tries of its transac
 	bool lost;
 	bool has_changed; /* one has tried a change or a lock */
 	uint32_t gave_way;
+	enum fs_view_cause cause; /* the last one; then reservations are of little use */
 	uint64_t ticket; /* not 0: one had reservations */
 };
 

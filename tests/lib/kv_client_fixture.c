@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "kv/reserve_wire.h"
 #include "tests/lib/check.h"
 #include "txn/machine/tsm_internal.h"
 
@@ -273,6 +274,8 @@ static int serve(struct kcf *k, const struct kcf_call *c, const struct kcf_fate 
 	}
 	if (c->type == KV_EXEC)
 		execute(k, c, f->status, out);
+	else if (c->type == KV_READ && kv_reserve_is_call(buf_slice(&c->body)))
+		enc_u64(out, KV_RESERVE_TAG);
 	else if (c->type == KV_READ || c->type == KV_READ_STALE)
 		do_read(k, c, f->status, out);
 	else if (watches(c->type))

@@ -149,6 +149,7 @@ struct kv_client_config cli_client_config(const struct cli_session *s)
 					 .timeout_ns = s->options->timeout_ns,
 					 .connect_timeout_ns = s->options->timeout_ns,
 					 .outwaits_claims = !s->options->timeout_given,
+					 .is_impatient = s->options->timeout_given,
 					 .name = "paxfs command"};
 }
 

@@ -240,6 +240,7 @@ struct tsm_pin {
 	uint64_t id, stamp;
 	uint64_t bytes; /* of values that were replaced between it and the next pin */
 	bool dirty;	/* the machine's own */
+	bool is_unnamed; /* from TSM_PIN_HOLD_CLAIMED: it is no snapshot */
 };
 
 struct tsm_pins {

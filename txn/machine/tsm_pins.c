@@ -61,6 +61,8 @@ void tsm_read_at(struct buf *out, uint64_t id, struct slice part)
 	buf_add_slice(out, part);
 }
 
+constexpr uint64_t UNNAMED_BIT = 1ull << 63; /* of a pin's bytes in a list */
+
 static void list_encode(struct tsm *t, struct buf *out)
 {
 	const struct tsm_pins *l = &t->pins.list;
@@ -71,7 +73,7 @@ static void list_encode(struct tsm *t, struct buf *out)
 	for (uint32_t i = 0; i < l->count; i++) {
 		enc_u64(out, l->items[i].id);
 		enc_u64(out, l->items[i].stamp);
-		enc_u64(out, l->items[i].bytes);
+		enc_u64(out, l->items[i].bytes | (l->items[i].is_unnamed ? UNNAMED_BIT : 0));
 	}
 }
 
@@ -88,6 +90,8 @@ static int list_decode(struct dec *d, struct tsm *target, struct tsm_pins *out)
 		p->id = dec_u64(d);
 		p->stamp = dec_u64_max(d, TSM_STAMP_MAX);
 		p->bytes = dec_u64(d);
+		p->is_unnamed = p->bytes & UNNAMED_BIT;
+		p->bytes &= ~UNNAMED_BIT;
 		if (p->id <= (p > l.items ? p[-1].id : 0))
 			dec_fail(d);
 	}
@@ -208,6 +212,8 @@ void txn__pins_save(struct tsm *t)
 		buf_reset(&t->enc);
 		enc_u64(&t->enc, p->stamp);
 		enc_u64(&t->enc, p->bytes);
+		if (p->is_unnamed)
+			enc_bool(&t->enc, true);
 		txn__store_put(t, TXN_TABLE_STATE, pin_key(key, p->id), buf_slice(&t->enc));
 	}
 	buf_reset(&t->enc);
@@ -249,6 +255,7 @@ void txn__pins_load(struct tsm *t, struct slice key, struct slice value)
 		pin.id = be64_get(key.p + 2);
 		pin.stamp = dec_u64(&d);
 		pin.bytes = dec_u64(&d);
+		pin.is_unnamed = dec_rest(&d).len > 0 && dec_bool(&d);
 		if (pin.stamp >= t->last || txn__pins_see(t, pin.stamp, UINT64_MAX))
 			dec_fail(&d);
 		pin_add(t, pin);
@@ -335,6 +342,7 @@ static int on_hold(struct tsm *t, const struct tsm_pin_command *c, uint64_t *clo
 static int on_release(struct tsm *t, const struct tsm_pin_command *c)
 {
 	struct pins *s = &t->pins;
+	struct tsm_pin pin = {c->id, c->number, .dirty = true, .is_unnamed = s->beside_claims};
 
 	if (tsm_pins_find(&s->list, c->id))
 		return 0;
@@ -345,7 +353,7 @@ static int on_release(struct tsm *t, const struct tsm_pin_command *c)
 	if (s->list.count >= TSM_PINS_MAX)
 		return ERR_LIMIT;
 	txn__stamp_raise(t, c->number + 1);
-	pin_add(t, (struct tsm_pin){.id = c->id, .stamp = c->number, .dirty = true});
+	pin_add(t, pin);
 	txn__marks_begin(t, c->number);
 	return 0;
 }
@@ -526,7 +534,8 @@ int txn__pins_adopt(struct tsm *t, struct slice parcel)
 	if (err)
 		return err;
 	for (uint32_t i = theirs.count; i-- > 0 && l->count < TSM_PINS_MAX;) {
-		struct tsm_pin p = {theirs.items[i].id, theirs.items[i].stamp, .dirty = true};
+		struct tsm_pin p = {theirs.items[i].id, theirs.items[i].stamp, .dirty = true,
+				    .is_unnamed = theirs.items[i].is_unnamed};
 
 		if (p.stamp >= t->last ||
 		    (l->count > 0 && (p.id >= l->items[0].id || p.stamp >= l->items[0].stamp)))

@@ -20,6 +20,12 @@ overwrite() { # the same size and time: only the mount can know that cached page
 	printf %s "$2" | dd of="$1" conv=notrunc status=none
 	touch -d @1000000000 "$1"
 }
+is_only_snapshot() { # the second one waits for a round of the keeper, which would adopt a reader's pin
+	px snapshot create probe
+	px snapshot rm probe
+	exits 1 '' grep found- <(px snapshot ls)
+	px snapshot ls | grep "$1"
+}
 repaired() {
 	px fsck --repair || true
 	px fsck
@@ -38,6 +44,7 @@ test_refusals() {
 	overwrite "$MNT/page" old
 	head -c 300K /dev/urandom | tee "$T/random" >"$MNT/d/kept"
 	px snapshot create before
+	px txn begin --read-only -m "$MNT"
 	serve 3
 }
 test_fewer_copies_by_mistake() {
@@ -84,6 +91,7 @@ test_the_mount_goes_on() {
 	[ "$(cat "$MNT/page")" = new ]
 	[ ! -e "$MNT/d/lost" ]
 	[ "$(px get --at before page)" = old ]
+	is_only_snapshot before
 	cmp "$T/random" "$MNT2/d/kept"
 	touch "$MNT/d/f"
 	[ "$(stat -c %i "$MNT/d/f")" -gt $(($(cat "$T/lost.ino") + 1000000)) ]

@@ -77,7 +77,7 @@ test_eight_processes_on_two_mounts() {
 
 test_the_example_of_the_manual() {
 	# shellcheck disable=SC2046
-	sed -n "/^    #include <paxfs.h>/,/^|/{s|/mnt/paxfs|$MNT|; /^ /p}" "$TREE/docs/use/transactions.md" |
+	sed -n "/^    #include <paxfs.h>/,/^[^ ]/{s|/mnt/paxfs|$MNT|; /^ /p}" "$TREE/docs/use/transactions.md" |
 		cc -o "$T/app" -xc - $(pkg-config --cflags --libs paxfs)
 	mkdir "$MNT/site"
 	says "program has aborted" "$T/app"

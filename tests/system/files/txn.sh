@@ -85,7 +85,7 @@ test_a_closed_session_is_retried() { # as after a suspend
 }
 
 test_input_comes_again() {
-	local once='cat n >/dev/null; [ -e "$OUT/ran" ] || { : >"$OUT/ran"; echo 1 >"$THERE/n"; }'
+	local once='cat n >got.n; [ -e "$OUT/ran" ] || { : >"$OUT/ran"; echo 1 >"$THERE/n"; }'
 
 	fresh
 	seq 20000 >"$T/numbers"

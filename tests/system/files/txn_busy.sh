@@ -94,6 +94,20 @@ test_also_in_each_caching_mode() {
 	done
 }
 
+test_a_view_sees_the_pending_writes_of_its_mount() {
+	local view
+
+	third_mount cache=close
+	fresh
+	cd "$THIRD/$NAME"
+	echo 0 >m
+	view=$(txn begin)
+	perl -e 'open(N, "+<n") && syswrite(N, 1) && open(M, "+<m") && syswrite(M, 1) && close(M) or die;
+		for (qw(m n)) { open(V, "$ARGV[0]/$_") or die; print <V> }' "$view/$NAME" >"$T/seen"
+	is "$(xargs <"$T/seen")" '1 1'
+	txn commit "$view"
+}
+
 count_up() { # count_up SCRIPT
 	local places i pids=() total=$((${COUNTERS:-32} * ${COUNTS:-8}))
 
@@ -125,6 +139,28 @@ test_only_writes_of_reserved_keys_wait() {
 	job_ends 0
 	wait
 	is "$(xargs <n)" '1 7'
+}
+
+test_no_timeout_ends_the_wait() {
+	local mode writers=()
+
+	for mode in strict close; do
+		fresh
+		chmod 666 n
+		third_mount cache=$mode,timeout=1
+		holder_start --reserve
+		echo 7 | dd of="$THIRD/$NAME/n" oflag=append conv=notrunc,fsync status=none 3>&- &
+		writers=($!)
+		until_true 30 write_waits
+		if [ $mode = close ]; then # the default of a command is 10 s
+			"${AS_USER[@]}" "$PAXFS" put -e "$(store_endpoints)" "/$NAME/n" 8 3>&- &
+			writers+=($!)
+		fi
+		pass_seconds "$([ $mode = close ] && echo 11 || echo 2)"
+		: >"$OUT/go"
+		job_ends 0
+		for job in "${writers[@]}"; do wait "$job"; done
+	done
 }
 
 test_a_frozen_mount_delays_others_for_a_second() {
@@ -173,8 +209,9 @@ test_a_waiting_move_stops_no_view() {
 test_a_user_reserves_only_what_it_may_write() {
 	fresh
 	as=("${AS_USER[@]}")
+	chmod +t .
 	holder_start --reserve
-	timeout 10 sh -c 'echo 7 >"$THERE/n"'
+	timeout 10 sh -c 'echo 7 >"$THERE/n"; echo 8 >m; mv m n'
 	: >"$OUT/go"
 	job_ends 75
 	grep 'you may not write' "$T/stderr"

@@ -182,7 +182,7 @@ static void refusals(void)
 	struct rlimit was, few;
 	int rc = -EMFILE;
 
-	IS(paxfs_begin(here, 2, &txn), -EINVAL);
+	IS(paxfs_begin(here, PAXFS_RESERVE | PAXFS_READ_ONLY, &txn), -EINVAL);
 	commit(txn, -EINVAL);
 	IS(paxfs_run(NULL, 0, increment, NULL), -EINVAL);
 	IS(paxfs_run(here, 0, NULL, NULL), -EINVAL);

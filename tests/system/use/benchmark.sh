@@ -22,6 +22,11 @@ test_fs_has_each_figure_for_each_peer() {
 	grep -E 'from group (1 to group 2|2 to group 1)' "$T/out/fs/paxfs.1.err"
 	left_nothing
 }
+test_busy_counts_each_commit() {
+	BUSY_SHELLS=2 SECONDS_EACH=1 bench busy
+	[ "$(grep -cE '^\| .* \| +[0-9]' "$T/out/busy.md")" = 6 ]
+	left_nothing
+}
 test_failover_hits_the_leader_of_the_writer() {
 	FAILOVER_SECONDS=4 bench failover
 	for how in kill stop; do # no election ends before the old leader's lease

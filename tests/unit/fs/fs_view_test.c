@@ -39,6 +39,13 @@ static void expect_conflict(struct view_case *c, const char *paths)
 	CHECK_STR_EQ(c->text, paths);
 }
 
+/* Only a view that changes something has its reads checked at the commit. */
+static void begin_changed(struct view_case *c, struct fsx_mount *m, const char *name)
+{
+	vc_begin(c, m);
+	fsc_file(&c->in, ROOT, name, "");
+}
+
 FSC_CASE(changes_appear_with_one_write)
 {
 	fs_ino a = fsc_mkdir(m, ROOT, "a"), b = fsc_mkdir_far(m, ROOT, "b", a);
@@ -135,8 +142,8 @@ FSC_CASE(phantoms_are_conflicts)
 	fs_ino dir = fsc_mkdir(m, ROOT, "d");
 	struct view_case listed, missed, made;
 
-	vc_begin(&listed, m);
-	vc_begin(&missed, m);
+	begin_changed(&listed, m, "1");
+	begin_changed(&missed, m, "2");
 	vc_begin(&made, m);
 	CHECK_INT_EQ(fsc_entries(&listed.in, fsc_ino(&listed.in, ROOT, "d")), 0);
 	CHECK_U64_EQ(fsc_ino(&missed.in, fsc_ino(&missed.in, ROOT, "d"), "x"), 0);
@@ -456,7 +463,7 @@ FSC_CASE(a_directory_of_many_pages)
 		snprintf(name, sizeof(name), "%u", i);
 		fsc_file(m, dir, name, "");
 	}
-	vc_begin(&stale, m);
+	begin_changed(&stale, m, "1");
 	vc_begin(&c, m);
 	CHECK_INT_EQ(fsc_entries(&stale.in, fsc_ino(&stale.in, ROOT, "d")), 2500);
 	CHECK_OK(vc_validate(&stale));
@@ -496,8 +503,8 @@ FSC_CASE(a_refused_rmdir_depends_on_one_name)
 	struct view_case added, emptied;
 
 	fsc_file(m, dir, "kept", "");
-	vc_begin(&added, m);
-	vc_begin(&emptied, m);
+	begin_changed(&added, m, "1");
+	begin_changed(&emptied, m, "2");
 	CHECK_ERR(fsc_rmdir(&added.in, ROOT, "d"), ERR_NOT_EMPTY);
 	CHECK_ERR(fsc_rmdir(&emptied.in, ROOT, "d"), ERR_NOT_EMPTY);
 	fsc_file(m, dir, "other", "");

@@ -65,6 +65,7 @@ static void the_engine_marks_its_keys(void)
 {
 	static struct rocks engine = {.dir = "data"};
 
+	CHECK_OK(rocks__library_load(&(struct msg){""}));
 	(void)rocks__error(&engine, strdup("Corruption: at XXXXXX"), "read", 0, slice_str("XXXXXX"));
 	CHECK_CONTAINS(bundled(NULL), "585858585858");
 	CHECK_TRUE(!strstr(bundled(&salt), "585858585858") && !strchr(bundled(&salt), 'X'));

@@ -13,12 +13,13 @@ union crc_symbol {
 
 static void the_replacement_is_in_use_and_agrees_with_rocksdb(void)
 {
+	int err = rocks__library_load(&(struct msg){""});
 	union crc_symbol used = {dlsym(RTLD_DEFAULT, ROCKS_CRC32C_SYMBOL)};
 	union crc_symbol own = {dlsym(RTLD_NEXT, ROCKS_CRC32C_SYMBOL)};
 	static char bytes[70000];
 	uint64_t seed = 1;
 
-	if (!own.address || !used.address || used.address == own.address) {
+	if (err || !own.address || !used.address || used.address == own.address) {
 		CHECK_FAIL("the engine does not replace %s", ROCKS_CRC32C_SYMBOL);
 		return;
 	}

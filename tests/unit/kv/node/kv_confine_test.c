@@ -4,9 +4,11 @@
 #include "kv/feed_wire.h"
 #include "kv/node/access/confine.h"
 #include "kv/places.h"
+#include "kv/reserve_wire.h"
 #include "kv/volumes.h"
 #include "kv/wire.h"
 #include "tests/lib/check.h"
+#include "txn/machine/tsm_horizon.h"
 #include "txn/machine/tsm_query.h"
 #include "txn/machine/tsm_usage.h"
 
@@ -437,6 +439,36 @@ static void commands_take_no_locks_and_steer_nothing(void)
 
 /* ---- calls without keys ---- */
 
+static bool may_reserve(enum kv_reserve_op op, struct slice prefix, bool writes)
+{
+	struct kv_tenancy t = tenancy;
+	struct buf frame = BUF_INIT;
+	bool yes;
+
+	t.writes = writes;
+	kv_reserve_encode(&body,
+			  &(struct kv_reserve_call){op, .number = KV_TICKET_MIN, .key = {prefix}});
+	kv_group_request_encode(&frame, 1, buf_slice(&body));
+	yes = kv_confine_allows(&t, false, KV_READ, buf_slice(&frame), &terms);
+	buf_release(&frame);
+	buf_reset(&body);
+	return yes;
+}
+
+static void reservations_stay_inside(void)
+{
+	CHECK_TRUE(may_reserve(KV_RESERVE_KEY, S(OWN "I"), true));
+	CHECK_TRUE(may_reserve(KV_RESERVE_KEY, S(OWN "D12345678"), true));
+	CHECK_TRUE(!may_reserve(KV_RESERVE_KEY, S(OWN "I"), false));
+	CHECK_TRUE(!may_reserve(KV_RESERVE_KEY, S(OTHER "I"), true));
+	CHECK_TRUE(!may_reserve(KV_RESERVE_KEY, S(TOP "D"), true));
+	CHECK_TRUE(!may_reserve(KV_RESERVE_KEY, S("\0\5"), true));
+	CHECK_TRUE(!may_reserve(KV_RESERVE_LIST, none, true));
+	CHECK_TRUE(may_reserve(KV_UNNAMED_TAKE, none, false));
+	EXPECT(read, true, tsm_read_deleted(&b, S(OWN "D12345678")));
+	EXPECT(read, false, tsm_read_deleted(&b, S(OTHER "D12345678")));
+}
+
 static void surveys_of_the_store_are_refused(void)
 {
 	EXPECT(read, true, tsm_read_claims(&b, 0, 0));
@@ -537,6 +569,7 @@ static const struct check_test tests[] = {
 	T(mutations_touch_only_sessions),
 	T(a_holder_writes_records_only_for_its_volumes),
 	T(commands_take_no_locks_and_steer_nothing),
+	T(reservations_stay_inside),
 	T(surveys_of_the_store_are_refused),
 	T(volumes_are_only_its_own),
 	T(a_tenant_follows_leaders_and_sends_no_notices),

@@ -46,7 +46,7 @@ busy_pause() { # busy_pause NAME COMMAND...: it runs again and again beside a wr
 	writer=$!
 	while kill -0 $writer 2>/dev/null; do "${@:2}" || die "busy: $1 failed"; done
 	wait $writer || die "busy: the writer failed"
-	busy_note "pause_$1" "$(awk '$1 == "pause_p99" { print $2 }' "$T/stall")" ms
+	busy_note "pause_$1" "$(awk '$1 == "pause_median" { print $2 }' "$T/stall")" ms
 }
 
 busy_beside_commit() { # busy_beside_commit COMMAND...: it runs while a large commit does
@@ -97,7 +97,7 @@ section_busy() {
 			row "$OUT/busy.txt" "second$shells" "per cent that commit by the second try" "${peers[@]}"
 			row "$OUT/busy.txt" "most$shells" "most tries" "${peers[@]}"
 		done
-		columns "a writer's longest call in 100 ms, p99, ms" "beside txn" "beside txn --read-only"
+		columns "a writer's longest call in 100 ms, median, ms" "beside txn" "beside txn --read-only"
 		printf '| alone |%s%s\n' "$(cell "$OUT/busy.txt" pause_plain pause_plain)" "$(cell "$OUT/busy.txt" pause_pinned pause_plain)"
 		printf '| with large commits |%s%s\n' "$(cell "$OUT/busy.txt" pause_large pause_large)" \
 			"$(cell "$OUT/busy.txt" pause_both pause_large)"

@@ -58,6 +58,7 @@ static int by_size(const void *a, const void *b)
 static void print_pause(double *windows, size_t count)
 {
 	qsort(windows, count, sizeof(*windows), by_size);
+	printf("pause_median %.1f ms\n", windows[(count - 1) / 2] * 1e3);
 	printf("pause_p99 %.1f ms\n", windows[(count - 1) * 99 / 100] * 1e3);
 	free(windows);
 }

@@ -28,6 +28,7 @@ make_part=("${MAKE:-make}" --no-print-directory -j"$JOBS" BUILD="$BUILD" JOBS="$
 lint_scripts=${LINT_FILES:-12}
 lint_sources=${LINT_FILES:-30}
 [ "$size" != full ] || lint_scripts='' lint_sources=''
+export LINT_RECORDED=${LINT_RECORDED:-3}
 sampled=(tests/scratch_disk.sh env SAMPLE=1)
 
 build() {

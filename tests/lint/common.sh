@@ -65,7 +65,8 @@ new_code_since() {
 fingerprints() { xargs -r sha1sum | sed -E 's/^(.{8})[^ ]* /\1/'; } # turns each line FILE into HASH FILE
 
 # Sorts names of files. Those whose contents are not in analysed.list come first, which needs no history. Both
-# halves have uncommitted files first, then go by the last commit, then by name.
+# halves have uncommitted files first, then go by the last commit, then by name. Of the second half, it prints
+# at most LINT_RECORDED: these were clean when the list was made, but their headers may have changed.
 newest_first() {
 	local files
 
@@ -78,7 +79,7 @@ newest_first() {
 		echo "$files"
 	} | grep -xFf <(echo "$files") | awk '!seen[$0]++' | fingerprints |
 		awk 'FILENAME == ARGV[1] { for (i = 1; i <= NF; i++) old[$i]; next } { print ($1 in old), $2 }' \
-			"$ANALYSED" - | sort -s -k1,1 | cut -d' ' -f2
+			"$ANALYSED" - | sort -s -k1,1 | awk -v most="${LINT_RECORDED:-}" '!$1 || !most || ++n <= most { print $2 }'
 }
 
 # analyse_each SETTINGS COMMAND... <FILES: runs the command for each file, which stands for {}, JOBS at a time.

@@ -6,7 +6,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 failures=0
-unset LINT_FILES CPPCHECK_ALL
+unset LINT_FILES LINT_RECORDED CPPCHECK_ALL
 export STAMPS=$tmp/stamps
 
 # A small tree without flaws.
@@ -78,6 +78,7 @@ selects_files() (
 	ANALYSED=$tmp/analysed CODE_FOLDERS=(.)
 	record_analysed && echo new >>b.c && touch c.c || exit
 	is "no history" "b.c a.c c.c" "$(order)"
+	is "few recorded files" "b.c a.c" "$(LINT_RECORDED=1 order)"
 	git init -q && commit && echo >>a.c && commit && echo >>c.c && touch b.c || exit
 	is "history" "c.c a.c b.c" "$(order)"
 	record_analysed && echo >>b.c && commit && git clone -q --depth 1 "file://$PWD" ../shallow || exit

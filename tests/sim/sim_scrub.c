@@ -18,6 +18,7 @@ static struct {
 	bool noted;
 	bool is_value;	  /* all members have the key, so their tallies agree */
 	uint64_t repairs; /* of that node, before */
+	uint32_t frozen; /* the leader that was frozen afterwards; or 0 */
 } plant;
 
 static uint32_t bad_votes[NODES_MAX]; /* by node: unreadable ranges, and digests of the plant */
@@ -45,6 +46,14 @@ SIM_WRAP(void, kv_scrubber_vote,
 	__real_kv_scrubber_vote(s, node, v, now_ns);
 }
 
+/* Then it cannot vote, and neither side may give it a copy. So no majority can name the planted one. */
+static bool frozen_member_lacks_log(void)
+{
+	const struct sim_node *n = plant.frozen ? sim_node_of(plant.frozen) : NULL;
+
+	return n && sim_node_well(n) && n->kv->list[plant.group]->transfer.lacks_ns != 0;
+}
+
 SIM_WRAP(const struct kv_scrub_command *, kv_scrubber_tick,
 	 (struct kv_scrubber *s, const struct kv_scrubber_facts *f))
 {
@@ -59,7 +68,9 @@ SIM_WRAP(const struct kv_scrub_command *, kv_scrubber_tick,
 		    !(n->fault == KV_SCRUB_DISPUTED && plant.node))
 			sim_violation("a scrub says, without two checks for it, that node %u %s",
 				      n->node, kv_scrub_fault_text(n->fault));
-		plant.noted |= n->node == plant.node && n->fault == KV_SCRUB_DIVERGED;
+		plant.noted |= n->node == plant.node &&
+			       (n->fault == KV_SCRUB_DIVERGED ||
+				(n->fault == KV_SCRUB_DISPUTED && frozen_member_lacks_log()));
 		if (n->fault != KV_SCRUB_UNREADABLE && c->stop == n->node)
 			sim_violation("a scrub stops node %u, whose copy is readable", n->node);
 	}
@@ -198,7 +209,8 @@ void sim_scrub_plant(void)
 	configure(NS_PER_S);
 	sim_run(sim_now() + sim_below(1200 * NS_PER_MS));
 	leader = sim_cluster_leader(group);
-	if (leader && sim_chance(500000)) /* its successor goes on */
+	plant.frozen = leader && sim_chance(500000) ? leader : 0; /* its successor goes on */
+	if (plant.frozen)
 		sim_attack_freeze(leader, NS_PER_S);
 	if (!sim_run_until(is_found, FIND_MAX_NS))
 		sim_violation("no scrub finds the divergence of node %u in group %u", plant.node, group);

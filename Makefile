@@ -57,14 +57,14 @@ LDFLAGS += $(SAN) -pie -Wl,--as-needed,--build-id,-z,relro,-z,now,-z,noexecstack
 FUSE_CFLAGS := $(shell pkg-config --cflags fuse3 2>/dev/null | sed 's/-I/-isystem /g')
 # msgpack-c took that name, for its library too, in version 6.
 LIBS_base := $(shell pkg-config --libs msgpack-c 2>/dev/null || pkg-config --libs msgpack 2>/dev/null) -lbsd
-LIBS_net := -luv -lssl
-# Only tests link OpenSSL and RocksDB. The product loads them later, so the linker cannot see what to export.
-LIBS_kv := -lrocksdb
+LIBS_net := -luv
+# Only some tests link these. The product loads them later, so the linker cannot see what to export for them.
+LIBS_LOADED := -lrocksdb -lssl -lcrypto
 ROCKS_EXPORTS := -Wl,--export-dynamic-symbol=_ZN7rocksdb6crc32c6ExtendEjPKcm
 ROCKS_SONAME = $(shell objdump -p $$($(CC) -print-file-name=librocksdb.so) | awk '$$1 == "SONAME" { print $$2 }')
 LIBS_mount := $(shell pkg-config --libs fuse3 2>/dev/null)
 LIBS_tools := -ljansson
-LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_kv) $(LIBS_net) -lcrypto $(LIBS_base) -lpthread -lm
+LIBS := $(LIBS_tools) $(LIBS_mount) $(LIBS_net) $(LIBS_base) -lpthread -lm
 
 # Libraries in dependency order, lowest first: folder a/b becomes liba_b.a. DEPS_ says what a library may
 # use, and unit tests link no more than that. The rooms of fs/ call each other, so they are one library.
@@ -187,6 +187,8 @@ by_default = $(if $(filter file,$(origin OPT)),$(1))
 $(BUILD)/tests/%.o: CFLAGS += $(TEST_OPT)
 $(BUILD)/tests/%.o: TEST_OPT = $(call by_default,-O1)
 $(BUILD)/tests/%_test.o: TEST_OPT = $(if $(findstring -fsanitize,$(SAN)),-Og -w,$(call by_default,-O0 -U_FORTIFY_SOURCE))
+$(BUILD)/tests/unit/kv/engine/% $(BUILD)/tests/unit/net/net_tls_test: private LIBS += $(LIBS_LOADED)
+$(BUILD)/tests/fuzz/% $(BUILD)/tests/system/programs/spread_tables: private LIBS += $(LIBS_LOADED)
 # It tests the flags of the product.
 $(BUILD)/tests/unit/base/base_bounds_test.o: TEST_OPT =
 
@@ -258,7 +260,7 @@ lint-scripts: ## ruff, mypy and ESLint over the Python and JavaScript of libpaxf
 	@BUILD=$(BUILD) tests/lint/scripts.sh
 
 lint-record: export override LINT_FILES :=
-lint-record: lint lint-c ## Analyse all files, and list them in tests/lint/analysed.list as no longer new
+lint-record: lint lint-c lint-scripts ## Analyse all files, and list them in tests/lint/analysed.list as no longer new
 	@bash -c '. tests/lint/common.sh && record_analysed'
 
 lint-clang: ## Check that clang accepts all C files, also with the additions of glibc 2.43

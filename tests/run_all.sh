@@ -51,7 +51,7 @@ add_lanes_without_deadlines() { # add_lanes_without_deadlines [WRAPPER]
 
 	lane_add lint lint "${make[@]}" LINT_FILES="$lint_scripts" lint
 	[ "$size" = check ] || lane_add lint-c lint-c "${make[@]}" LINT_FILES="$lint_sources" lint-c
-	[ "$size" = check ] || lane_add lint lint-scripts "${make[@]}" lint-scripts
+	[ "$size" = check ] || lane_add lint lint-scripts "${make[@]}" LINT_FILES="$lint_scripts" lint-scripts
 	if [ "$size" = full ]; then
 		lane_add sim sim "${make[@]}" sim-test
 		lane_add sim mutants "${make[@]}" mutants-quick

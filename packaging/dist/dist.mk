@@ -5,7 +5,7 @@ STATIC := $(BUILD)/dist/paxfs
 DEBIAN_GCC_DIR = $$(dirname $$(/usr/bin/gcc -print-libgcc-file-name))
 STATIC_WRAPPED := __libc_dlopen_mode dlopen dlsym dlclose dladdr newlocale nl_langinfo wcwidth \
 	getaddrinfo getpwnam getpwuid getgrnam getgrgid
-STATIC_LIBS := $(filter-out -luv,$(LIBS)) -luv_a -lmicrohttpd -larchive -lutf8proc -lgflags -lsnappy \
+STATIC_LIBS := $(filter-out -luv,$(LIBS)) $(LIBS_LOADED) -luv_a -lmicrohttpd -larchive -lutf8proc -lgflags -lsnappy \
 	-lz -lbz2 -llz4 -lzstd -llzma -lmd -lstdc++
 # paxfs never asks libmicrohttpd for TLS, and Debian lacks a static p11-kit, which GnuTLS needs.
 WITHOUT_GNUTLS = $$(nm --quiet -u $$($(CC) -print-file-name=libmicrohttpd.a) | awk '$$2 ~ /^gnutls_/ { \

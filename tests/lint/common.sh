@@ -40,10 +40,12 @@ shell_files() {
 	} | sort
 }
 
+script_files() { tree_files \( -path './libpaxfs/*' -o -path './tests/*' \) \( -name '*.py' -o -name '*.mjs' \) | tr '\0' '\n'; }
+
 record_analysed() {
 	{
 		echo '# Hashes of the C files and scripts at the last "make lint-record". "make test" analyses all others first.'
-		{ c_files "${CODE_FOLDERS[@]}" | grep '\.c$' && shell_files; } | fingerprints | cut -d' ' -f1 |
+		{ c_files "${CODE_FOLDERS[@]}" | grep '\.c$' && shell_files && script_files; } | fingerprints | cut -d' ' -f1 |
 			LC_ALL=C sort -u | xargs -n 13
 	} >"$ANALYSED"
 }

@@ -1,10 +1,13 @@
 #!/bin/bash
 # `make lint-scripts`: ruff and mypy check the Python below libpaxfs/ and tests/, and ESLint the JavaScript modules.
 # Debian lacks ruff, and its ESLint cannot read today's JavaScript. So all three go into BUILD/linters.
+# With LINT_FILES, as in `make test`, they run only if a script is new since `make lint-record`.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
 # shellcheck source=tests/needs.sh
 . tests/needs.sh
+# shellcheck source=tests/lint/common.sh
+. tests/lint/common.sh
 probe_machine
 linters=$(realpath -m "${BUILD:-build}/linters")
 passed=0
@@ -20,8 +23,13 @@ check() { # check NAME COMMAND...
 	fi
 }
 
-mapfile -t python < <(find libpaxfs tests -name '*.py')
-mapfile -t modules < <(find libpaxfs tests -name '*.mjs')
+if [ -n "${LINT_FILES:-}" ] && ! script_files | fingerprints | grep -qvFf <(grep -v '^#' "$ANALYSED" | xargs -n 1); then
+	echo "all scripts are as in $ANALYSED"
+	echo "0 passed, 0 failed"
+	exit
+fi
+mapfile -t python < <(script_files | grep '\.py$')
+mapfile -t modules < <(script_files | grep '\.mjs$')
 if lacks micromamba; then
 	echo "skip ruff and mypy: needs $LACK"
 else

@@ -59,7 +59,9 @@ conflicts() {
 
 	ends 75 "conflict.* changed +$NAME/n" sh_txn "$overtaken" -o json
 	json '.outcome == "conflict" and .conflicts == [{why: "changed", path: (env.NAME + "/n")}]'
-	ends 75 "retry 1 of 1.* changed +$NAME/n" sh_txn "$overtaken; exit 9" --retry 1
+	ends 75 "changed +$NAME/n" sh_txn "$overtaken; exit 9"
+	ends 9 'retry 1 of 1' sh_txn "if [ \$(cat n) = 2 ]; then $overtaken; fi; exit 9" --retry 1
+	ends 75 "retry 1 of 1.* locked +$NAME/n" flock -o n "${as[@]}" "$PAXFS" txn --retry 1 -- flock n true
 	ends 75 conflict sh_txn "$overtaken" --dry-run
 	is "$(ls) $(cat n)" 'n 4'
 	ends 0 "conflict on $NAME/n; retry 1 of 5" sh_txn 'v=$(cat n)

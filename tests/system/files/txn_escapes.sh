@@ -28,7 +28,7 @@ extra_mount() { # extra_mount NAME OPTIONS: at $T/NAME, until the test ends
 dead() { ! grep -qs '^State:.[^Z]' "/proc/$1/status"; }
 FIRST='[ ! -e "$OUT/ran" ] && : >"$OUT/ran"' # true in the first try
 # After it, the view is doomed by its next read of n.
-OVERTAKE='test -s n; chmod +t .; echo 5 >"$THERE/n"'
+OVERTAKE='test -s n; touch n; echo 5 >"$THERE/n"'
 
 test_start() {
 	store_up 1 2

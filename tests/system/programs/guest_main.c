@@ -132,30 +132,47 @@ static void conflicts(void)
 
 struct script {
 	int overtaken, verdict, runs;
+	int outside; /* "n" */
 };
 
+/* A retry would make a write wait, so a lock overtakes it. */
 static int play(int dir, void *arg)
 {
 	struct script *s = arg;
+	int inside = openat(dir, "n", O_RDONLY);
+	bool is_overtaken = s->runs++ < s->overtaken;
 
 	IS(increment(dir, NULL), 0);
-	if (s->runs++ < s->overtaken)
+	IS(flock(inside, LOCK_EX), 0);
+	close(inside);
+	IS(flock(s->outside, is_overtaken && s->runs > 1 ? LOCK_EX : LOCK_UN), 0);
+	if (is_overtaken && s->runs == 1)
 		IS(increment(there, NULL), 0);
 	return s->verdict;
 }
 
 static void expect_run(int overtaken, int verdict, int result, int runs)
 {
-	struct script s = {overtaken, verdict, 0};
+	struct script s = {overtaken, verdict, 0, openat(there, "n", O_RDONLY)};
 	long before = get(there);
 
 	IS(paxfs_run(here, 2, play, &s), result);
 	IS(s.runs, runs);
-	IS(get(there), before + overtaken + (result == 0));
+	IS(get(there), before + (overtaken > 0) + (result == 0));
+	close(s.outside);
+}
+
+static int change_in_vain(int dir, void *before)
+{
+	IS(increment(there, NULL), 0);
+	IS(get(dir), *(long *)before);
+	return set(dir, 0) && errno == EROFS ? 0 : 1;
 }
 
 static void retries(void)
 {
+	IS(paxfs_run_with(here, PAXFS_READ_ONLY, 0, change_in_vain, &(long){get(there)}), 0);
+	IS(paxfs_run_with(here, PAXFS_RESERVE, 0, increment, NULL), 0);
 	expect_run(2, 0, 0, 3);
 	expect_run(3, 0, -PAXFS_ECONFLICT, 3);
 	expect_run(0, 42, 42, 1);

@@ -57,6 +57,28 @@ test_programs_read_in_each_mode() {
 	[ "$(refusals)" = 0 ]
 }
 
+claims_granted() { curl -s 127.0.0.1:940{1,2,3}/metrics | awk '/^paxfs_group_claims_granted_total/ { n += $2 } END { print n }'; }
+test_a_read_only_transaction_ends_no_claim() {
+	local writer granted
+
+	mount_as shop
+	echo 1 >"$V/n"
+	mkdir "$T/view"
+	px mount "$EP" "$T/view" -o cache=fsync
+	mkdir "$T/view/private/busy"
+	while [ ! -e "$T/stop" ] && echo >>"$T/view/private/busy/log"; do pass_seconds 0.01; done &
+	writer=$!
+	until_true 30 holds locks 'any(.kind == "claim")'
+	granted=$(claims_granted)
+	[ "$(px txn -m "$MNT2" --read-only -- sh -c "echo 2 >/proc/self/fd/8/${V#"$T/"}/n; cat $MNT2/n" 8<"$T")" = 1 ]
+	holds locks 'any(.kind == "claim")'
+	[ "$(claims_granted) $(refusals)" = "$granted 0" ]
+	: >"$T/stop"
+	wait $writer
+	umount "$T/view"
+	rm -r "$V/n" "$MNT/private/busy"
+}
+
 test_subdir_chooses_the_volume() {
 	unmount_quietly "$MNT2"
 	exits 1 'confined to /sites/shop,/docs: give -o subdir=' as both px mount "$EP" "$MNT2"

@@ -147,6 +147,21 @@ test_starts_take_log_segments_from_the_reserve() { # each one needs a segment, a
 	give_back 1
 	writes_again
 }
+test_a_full_store_drops_the_pins_of_readers() {
+	local view
+
+	new_store 2 tmpfs:420
+	put_many kept 8
+	view=$(px txn begin --read-only -m "$MNT")
+	take_disk 1
+	soon never px txn --read-only -m "$MNT" -- true
+	exits 1 'short of space' px txn --read-only -m "$MNT" -- true
+	soon never ls "$view"/*
+	exits 1 'short of space' px txn commit "$view"
+	give_back 1
+	writes_again
+	soon px txn --read-only -m "$MNT" -- true
+}
 overwrite() { while [ -e "$T/working" ]; do head -c 4M "$T/pool" >"$MNT/d0/busy" || pass_seconds 0.1; done; }
 test_the_only_node_goes_on_after_a_flush_without_space() {
 	new_store 2 tmpfs:420

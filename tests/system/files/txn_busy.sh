@@ -250,6 +250,18 @@ test_also_on_a_read_only_mount() {
 	reads_one_moment
 }
 
+test_also_beside_a_mount_with_cache_fsync() {
+	third_mount cache=fsync
+	fresh
+	cd "$THIRD/$NAME"
+	mkdir d
+	touch d/{1..100}
+	writer_start "$THIRD/$NAME/d/log"
+	cd "$HERE"
+	for _ in 1 2 3; do ends 0 '' sh_txn '[ -e d/100 ]; tar cf "$OUT/tar" d' --read-only; done
+	writer_stop d/log
+}
+
 test_a_commit_without_changes_asks_nobody() {
 	local view status
 

@@ -46,6 +46,11 @@ no_node_doubts_its_data() {
 	if grep -E 'AMNESIA|in its tally|tallies .* differ|replica is damaged' "$T"/data/n?.log; then return 1; fi
 	soon holds health '.status != "critical"'
 }
+transactions_lack_the_level() {
+	exits 1 'upgrade --finish' px txn -m "$MNT2" --read-only -- true
+	px txn -m "$MNT2" --reserve -- sh -c "mkdir $MNT2/reserved && rmdir $MNT2/reserved"
+	exits 1 'lacks the mode reserve' px txn -m "$MNT" --reserve -- true
+}
 level_is() { holds upgrade ".level == $1"; }
 mount_runs() { [ "/proc/$(server_of "$(mount_pid)")/exe" -ef "$1" ]; }
 begin_load() {
@@ -109,6 +114,7 @@ test_nothing_finishes_by_itself() {
 	holds status ".upgrade | test(\"level 8 of $NEWEST_LEVEL\")"
 	exits 0 'upgrade is unfinished' px local up --data "$T/data"
 	px groups add
+	transactions_lack_the_level
 	soon level_is 8 # also in the new group
 }
 test_the_way_back() {

@@ -158,6 +158,31 @@ static void settle(void)
 	check_nothing_left();
 }
 
+static uint64_t oldest_prepared(void)
+{
+	struct tsm_stats s;
+
+	tsm_stats_get(h.tsm[0], &s);
+	return s.oldest_prepared;
+}
+
+/* `paxfs health` is critical if that number stays the same for long. */
+static void a_commit_that_makes_progress_is_not_in_doubt(void)
+{
+	uint64_t before;
+
+	CHECK_OK(begin(3));
+	CHECK_OK(put("a"));
+	CHECK_OK(put("b"));
+	CHECK_OK(put("c"));
+	CHECK_U64_EQ(oldest_prepared(), 0);
+	CHECK_OK(commit());
+	CHECK_TRUE(step());
+	before = oldest_prepared();
+	CHECK_TRUE(before != 0 && step() && oldest_prepared() != before);
+	settle();
+}
+
 static void the_last_piece_is_carried_out_first_and_the_others_stay_locked(void)
 {
 	CHECK_OK(begin(2));
@@ -476,6 +501,7 @@ static const struct check_test tests[] = {
 	T(a_piece_waits_for_holders_and_passes_waiters),
 	T(a_reader_behind_a_piece_holds_up_no_writer),
 	T(of_two_that_wait_for_each_other_the_younger_gives_way),
+	T(a_commit_that_makes_progress_is_not_in_doubt),
 	T(only_silence_cancels),
 	T(the_end_of_its_session_cancels),
 	T(a_group_caps_the_bytes_of_one_commit_and_of_all),

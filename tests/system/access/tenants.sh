@@ -57,10 +57,14 @@ test_programs_read_in_each_mode() {
 	[ "$(refusals)" = 0 ]
 }
 
-claims_granted() { curl -s 127.0.0.1:940{1,2,3}/metrics | awk '/^paxfs_group_claims_granted_total/ { n += $2 } END { print n }'; }
+claims() { # claims [SUFFIX]: a sum of metrics. `paxfs locks` would read the claimed names
+	curl -s 127.0.0.1:940{1,2,3}/metrics | awk -F '[{ ]' -v name="paxfs_group_claims${1:-}" '$1 == name { n += $NF } END { print n + 0 }'
+}
+has_one_claim() { [ "$(claims)" = 1 ]; }
 test_a_read_only_transaction_ends_no_claim() {
 	local writer granted
 
+	px balance --off
 	mount_as shop
 	echo 1 >"$V/n"
 	mkdir "$T/view"
@@ -68,11 +72,12 @@ test_a_read_only_transaction_ends_no_claim() {
 	mkdir "$T/view/private/busy"
 	while [ ! -e "$T/stop" ] && echo >>"$T/view/private/busy/log"; do pass_seconds 0.01; done &
 	writer=$!
-	until_true 30 holds locks 'any(.kind == "claim")'
-	granted=$(claims_granted)
+	until_true 30 test -s "$T/view/private/busy/log"
+	until_true 30 has_one_claim
+	granted=$(claims _granted_total)
 	[ "$(px txn -m "$MNT2" --read-only -- sh -c "echo 2 >/proc/self/fd/8/${V#"$T/"}/n; cat $MNT2/n" 8<"$T")" = 1 ]
-	holds locks 'any(.kind == "claim")'
-	[ "$(claims_granted) $(refusals)" = "$granted 0" ]
+	has_one_claim
+	diff <(echo "$granted 0") <(echo "$(claims _granted_total) $(refusals)")
 	: >"$T/stop"
 	wait $writer
 	umount "$T/view"

@@ -48,6 +48,7 @@ write_waits() { px locks -o json | jq -e 'any(.kind == "txn" and .mode == "write
 
 test_start() {
 	store_up 3 4
+	px balance --off # a new leader knows no reservations
 	second_mount
 }
 

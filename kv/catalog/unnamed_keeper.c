@@ -31,7 +31,7 @@ struct kv_unnamed_reader {
 	struct kv_unnamed_reader *next;
 };
 
-#define FOR_READERS(r, k) for (struct kv_unnamed_reader *r = (k)->readers; r; r = r->next)
+#define FOR_READERS(r, k) for (struct kv_unnamed_reader *(r) = (k)->readers; (r); (r) = (r)->next)
 
 /* The next round drops the pin, unless another reader has it. */
 static void let_go(struct kv_snap_keeper *k, struct kv_unnamed_reader *r, int err)

@@ -66,7 +66,9 @@ void kv__unnamed_call(struct kv_node *n, const struct kv_caller *c, const struct
 	if (!err)
 		err = kv_snap_keeper_call(&n->sessions.snapshots, &call, &answer);
 	buf_must(&answer);
-	kv__answer(n, c, err, kv__leader_of(n, 0), err ? (struct slice){0} : buf_slice(&answer));
+	if (err)
+		buf_reset(&answer);
+	kv__answer(n, c, err, kv__leader_of(n, 0), buf_slice(&answer));
 	buf_release(&answer);
 }
 

@@ -252,11 +252,14 @@ static int touch(struct mount_view *v, struct msg *m)
 static int conclude(struct mount_channel *c, struct mount_view *v, bool commits, struct msg *m)
 {
 	const struct fs_view_report report = {put_conflict, put_progress, c, put_cause};
+	enum fs_view_cause cause = c->tries.cause;
 	struct fs_view_stats s;
 	int err;
 
 	fs_view_stats_get(v->view, &s);
 	err = commits ? mount__view_commit(v, &report, m) : mount__view_validate(v, &report, m);
+	if (err == ERR_CONFLICT && cause && cause == c->tries.cause && !s.ticket)
+		put_cause(c, cause); /* it has made this try read at a pin */
 	if (err == ERR_CONFLICT && s.changed_keys == 0 && s.writers == 0)
 		put(c, "", "unchanged");
 	return err;

@@ -129,12 +129,11 @@ static int read_own_records(struct rocks *copy)
 /* RocksDB 9 has dropped the argument `force`, and its C header tells no version. */
 static void enable_deletions(rocksdb_t *db)
 {
+	typeof(rocksdb.enable_file_deletions) enable = rocksdb.enable_file_deletions;
 	void (*with_force)(rocksdb_t *, unsigned char, char **) =
-		_Generic(rocksdb.enable_file_deletions, void (*)(rocksdb_t *, char **): NULL,
-			 default: rocksdb.enable_file_deletions);
+		_Generic(enable, void (*)(rocksdb_t *, char **): NULL, default: enable);
 	void (*without)(rocksdb_t *, char **) =
-		_Generic(rocksdb.enable_file_deletions,
-			 void (*)(rocksdb_t *, char **): rocksdb.enable_file_deletions, default: NULL);
+		_Generic(enable, void (*)(rocksdb_t *, char **): enable, default: NULL);
 	char *text = NULL;
 
 	if (with_force)

@@ -20,8 +20,11 @@ static bool find(const char *name, void *pointer)
 
 static void load(void)
 {
+	static void *library;
+
+	library = dlopen(ROCKS_SONAME, RTLD_LAZY | RTLD_GLOBAL);
 #define FIND(name) &&find("rocksdb_" #name, &rocksdb.name)
-	if (!(dlopen(ROCKS_SONAME, RTLD_LAZY | RTLD_GLOBAL) ROCKS_FUNCTIONS(FIND)))
+	if (!(library ROCKS_FUNCTIONS(FIND)))
 		msg_set(&failure, 0, "cannot load RocksDB: %s", dlerror());
 }
 

@@ -86,7 +86,7 @@ test_the_example_of_the_manual() {
 	rmdir "$MNT2/old" "$MNT2/site/page"
 }
 
-test_calls() { guest "$MNT" "$MNT2" steps conflicts retries touch refusals; }
+test_calls() { guest "$MNT" "$MNT2" steps conflicts retries modes touch refusals; }
 test_files_that_stay_open() { guest "$MNT" "$MNT2" writers; }
 test_threads_and_children() { guest "$MNT" "$MNT2" threads cancel forks; }
 

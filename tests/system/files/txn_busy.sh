@@ -218,6 +218,7 @@ test_a_user_reserves_only_what_it_may_write() {
 	grep 'you may not write' "$T/stderr"
 	writer_start "$THERE/n"
 	ends 0 '' sh_txn 'cat n; sleep 0.2; ls -l; echo 1 >"$OUT/x"' --retry 2
+	ends 75 'retry 2 of 2.*you may not write' sh_txn 'cat n; sleep 0.2; ls -l; echo 1 >x' --retry 2
 	writer_stop n
 }
 

@@ -169,10 +169,14 @@ static int change_in_vain(int dir, void *before)
 	return set(dir, 0) && errno == EROFS ? 0 : 1;
 }
 
-static void retries(void)
+static void modes(void)
 {
 	IS(paxfs_run_with(here, PAXFS_READ_ONLY, 0, change_in_vain, &(long){get(there)}), 0);
 	IS(paxfs_run_with(here, PAXFS_RESERVE, 0, increment, NULL), 0);
+}
+
+static void retries(void)
+{
 	expect_run(2, 0, 0, 3);
 	expect_run(3, 0, -PAXFS_ECONFLICT, 3);
 	expect_run(0, 42, 42, 1);
@@ -376,9 +380,9 @@ int main(int argc, char **argv)
 		const char *name;
 		void (*run)(void);
 	} cases[] = {{"steps", steps},	   {"conflicts", conflicts}, {"retries", retries},
-		     {"touch", touch},	   {"refusals", refusals},   {"forks", forks},
-		     {"threads", threads}, {"cancel", cancel},	     {"evicted", evicted},
-		     {"writers", writers}};
+		     {"modes", modes},	   {"touch", touch},	     {"refusals", refusals},
+		     {"forks", forks},	   {"threads", threads},     {"cancel", cancel},
+		     {"evicted", evicted}, {"writers", writers}};
 	int before;
 
 	IS(argc, 4);

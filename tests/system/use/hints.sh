@@ -11,7 +11,7 @@ leaves() { # leaves WARNED MNT OPTIONS: with those that mount(8) takes from the 
 }
 conflicts() { # conflicts SCRIPT
 	local status=0
-	"$PAXFS" txn --retry 1 -- sh -c "cat accounts/a; echo more >>/proc/$$/root$MNT2/accounts/a; $1" 2>"$T/said" || status=$?
+	"$PAXFS" txn -- sh -c "cat accounts/a; $1; echo more >>/proc/$$/root$MNT2/accounts/a; ls app" 2>"$T/said" || status=$?
 	[ $status = 75 ]
 }
 
@@ -32,17 +32,16 @@ test_a_remount_inside_a_node_warns_of_all() {
 	leaves cache=fsync "$MNT" cache=fsync,_netdev
 	leaves '' "$MNT" rw
 }
-test_a_reader_is_led_to_a_snapshot() {
+test_a_conflict_leads_to_a_mode_without_one() {
 	cd "$MNT"
-	mkdir accounts
+	mkdir accounts app
 	echo 1 >accounts/a
 	conflicts 'echo 1 >sum'
-	[[ $(<"$T/said") != *snapshot* ]]
-	for end in true false; do
-		conflicts $end
-		grep "snapshot create NAME.* read $MNT/.paxfs/snapshots/NAME" "$T/said"
-	done
-	type_page use/transactions 'Read many files as of one moment' '' "s|/tmp/|$T/|; s|/mnt/paxfs|$MNT|"
+	grep -e 'with --retry 3' "$T/said"
+	conflicts true
+	grep -e 'use --read-only' "$T/said"
+	type_page use/transactions 'Read many files as of one moment' '' "s|/tmp/|$T/|"
+	tar tf "$T/app.tar"
 }
 test_an_empty_disk_leads_to_the_manual() {
 	mkdir "$T/empty"

@@ -253,6 +253,8 @@ static int cut(struct kv_snap_keeper *k, struct snap_survey *s, uint64_t *id, st
 				    id);
 	if (!err)
 		err = kv__snap_cut(s, *id, kv__snap_hold_ms(k->unnamed_tries), claimed, &time_ns);
+	if (!err && may_recall && !s->has_claims && claimed->len > 0)
+		return ERR_WOULD_BLOCK; /* they came meanwhile: the next attempt asks for them */
 	return err ? err : buf_ok(claimed) ? 0 : ERR_NOMEM;
 }
 

@@ -23,8 +23,8 @@ overwrite() { # the same size and time: only the mount can know that cached page
 is_only_snapshot() { # the second one waits for a round of the keeper, which would adopt a reader's pin
 	px snapshot create probe
 	px snapshot rm probe
-	exits 1 '' grep found- <(px snapshot ls)
-	px snapshot ls | grep "$1"
+	px snapshot ls | tee "$T/snapshots" | grep "$1"
+	! grep found- "$T/snapshots" || die "a reader's pin has become a snapshot"
 }
 repaired() {
 	px fsck --repair || true

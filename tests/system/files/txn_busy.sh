@@ -260,7 +260,7 @@ test_also_beside_a_mount_with_cache_fsync() {
 	touch d/{1..100}
 	writer_start "$THIRD/$NAME/d/log"
 	cd "$HERE"
-	for _ in 1 2 3; do ends 0 '' sh_txn '[ -e d/100 ]; tar cf "$OUT/tar" d' --read-only; done
+	for _ in {1..20}; do ends 0 '' sh_txn '[ -e d/100 ]; tar cf "$OUT/tar" d' --read-only; done
 	writer_stop d/log
 }
 

@@ -62,7 +62,7 @@ depends() { # depends BINARY
 		loaded=("$tmp/loaded")
 		/usr/bin/gcc -x c - -o "$tmp/loaded" -Wl,--no-as-needed -lrocksdb -lssl <<<'int main(void) {}'
 	fi
-	(cd "$tmp" && dpkg-shlibdeps -O "$1" "${loaded[@]}") | sed -n 's/^shlibs:Depends=//p'
+	(cd "$tmp" && dpkg-shlibdeps --warnings=1 -O "$1" "${loaded[@]}") | sed -n 's/^shlibs:Depends=//p'
 }
 
 split_off() { # split_off PACKAGE PATH...

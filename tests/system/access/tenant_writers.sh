@@ -47,7 +47,7 @@ test_programs_write_in_each_mode() {
 		setfattr -n user.mode -v $options "$MNT2"
 		dd if=/dev/urandom of="$MNT2/big" bs=1M seek=62 count=4 status=none
 		sqlite3 "$MNT2/db" 'create table t(x); insert into t values (42)'
-		(cd "$MNT2" && px txn -- sh -c 'mv a/b b && touch b/{1..3} && ln -s big link')
+		(cd "$MNT2" && px txn -- sh -c 'mv a/b b && touch b/1 b/2 b/3 && ln -s big link')
 		px txn -m "$MNT2" --reserve -- mv "$MNT2/b/1" "$MNT2/one"
 		sync "$MNT2"
 		diff -r --no-dereference "$V" "$MNT2"

@@ -56,6 +56,8 @@ test_installs_on_a_bare_system() {
 	cp "$T"/one/*.deb "$ROOT/root/"
 	in_root -- sh -c 'cd /root && apt-get install -y --no-install-recommends ./paxfs_*.deb'
 	in_root -- paxfs --version | grep -q "^paxfs [0-9]"
+	cmp "$TREE/libpaxfs/paxfs.py" "$ROOT/usr/lib/python3/dist-packages/paxfs.py"
+	cmp "$TREE/libpaxfs/paxfs.mjs" "$ROOT/usr/share/nodejs/paxfs.mjs"
 }
 
 test_the_example_builds_with_the_packages() {

@@ -1,6 +1,7 @@
 /* Long queues for one lock: what a hand-over costs, and who notices a silent waiter. */
 #include "base/mem.h"
 #include "tests/lib/lock_case.h"
+#include "tests/lib/sample.h"
 
 #define MOMENT_NS (200 * NS_PER_US)
 #define WAITERS	  256u
@@ -68,12 +69,12 @@ static uint64_t cost(struct fsx_mount *m, uint8_t kind, unsigned count, unsigned
 
 FSC_CASE(a_hand_over_costs_the_same_with_any_queue)
 {
-	static const unsigned mounts[] = {0, 1, 2, WAITERS};
+	const unsigned many = sample_of(WAITERS), mounts[] = {0, 1, 2, many};
 
 	keeping = m->fs->o.keep_locks = false;
 	for (unsigned i = 0; i < sizeof(mounts) / sizeof(mounts[0]); i++)
 		for (uint8_t kind = FS_LOCK_FLOCK; kind <= FS_LOCK_POSIX; kind++)
-			CHECK_U64_EQ(cost(m, kind, WAITERS, mounts[i]), cost(m, kind, 4, mounts[i]));
+			CHECK_U64_EQ(cost(m, kind, many, mounts[i]), cost(m, kind, 4, mounts[i]));
 }
 
 LOCK_CASE(the_queue_moves_up_past_waiters_that_leave)

@@ -5,6 +5,7 @@
 #include "fs/rights/acl.h"
 #include "fs/tree/fs_tree.h"
 #include "fs/tree/fs_tree_compare.h"
+#include "tests/lib/sample.h"
 #include "tests/lib/tree_case.h"
 #include "tests/lib/view_case.h"
 
@@ -577,7 +578,7 @@ static void compare_random_states(struct fsx_mount *m)
 
 static void a_scope_never_changes_a_diff_of_random_histories(void)
 {
-	for (uint64_t seed = 1; seed <= 20; seed++)
+	for (uint64_t seed = 1; seed <= sample_of(20); seed++)
 		fsc_run_on(fsx_new(4, seed), compare_random_states);
 }
 
@@ -626,7 +627,7 @@ static void restore_random_changes(struct fsx_mount *m)
 
 static void a_restore_undoes_any_random_changes(void)
 {
-	for (uint64_t seed = 1; seed <= 100; seed++)
+	for (uint64_t seed = 1; seed <= sample_of(100); seed++)
 		fsc_run_on(fsx_new(4, seed), restore_random_changes);
 }
 

@@ -427,7 +427,7 @@ static void refuse_avoidable(void *ctx, const struct kv_crowd *c)
 /* So `health` warns of nothing that the balancer would leave as it is. */
 static void random_machines_end_without_avoidable_majorities(void)
 {
-	for (uint32_t seed = 0; seed < 300; seed++) {
+	for (uint32_t seed = 0; seed < sample_of(300); seed++) {
 		uint32_t hosts;
 
 		draw_cluster(seed);
@@ -465,7 +465,7 @@ static void foresee(void *ctx, const struct kv_step *step, const struct kv_membe
 
 static void a_dry_run_foresees_the_steps(void)
 {
-	for (uint32_t seed = 0; seed < 100; seed++) {
+	for (uint32_t seed = 0; seed < sample_of(100); seed++) {
 		uint32_t count = 0;
 
 		draw_cluster(seed);

@@ -355,7 +355,7 @@ static const struct {
 	[SIM_TRAP_NO_ROOM] = {AT(COPYING) | AT(FETCHED) | AT(DECIDED), fill_target},
 	[SIM_TRAP_SLOW_TARGET] = {AT(COPYING) | AT(PROPOSED), slow_target},
 	[SIM_TRAP_SLEEPER] = {AT(COPYING), lull_clients},
-	[SIM_TRAP_UNCUT] = {AT(INSTALLED), prevent_cut},
+	[SIM_TRAP_UNCUT] = {AT(INSTALLED) | AT(DECIDED), prevent_cut},
 	[SIM_TRAP_STILL_UNCUT] = {AT(FETCHED), prevent_second_install},
 	[SIM_TRAP_ROTTEN_SOURCE] = {AT(COPYING), rot_source},
 };

@@ -153,6 +153,7 @@ static void save_locks(const struct lock_node *n, struct buf *out)
 	struct buf mine = BUF_INIT;
 
 	t.flags = n->memory.stores; /* `mine` has no flags, and older versions ignore them */
+	t.waiters.count = 0;	    /* the successor runs their calls again */
 	if (!lock_table_empty(&t))
 		lock_table_encode(&mine, &t);
 	buf_must(&mine);

@@ -54,11 +54,6 @@ bool lock__index_parse(const struct txn_item *it, struct fs_lock *who, fs_ino *i
 	return true;
 }
 
-static bool indexed(const struct fs_lock *l)
-{
-	return l->kind == FS_LOCK_POSIX && !l->no_cycle;
-}
-
 void lock__bell_key(struct fs_key *k, const struct fs_lock *l)
 {
 	lock__index_key(k, &(struct fs_lock){.session = l->session, .ticket = l->ticket});
@@ -82,11 +77,12 @@ static void add_difference(struct fs_op *op, fs_ino ino, const struct lock_table
 	for (uint32_t i = 0; i < of->waiters.count; i++) {
 		const struct fs_lock *l = &of->waiters.v[i];
 		const struct fs_lock *same =
-			indexed(l) || l->notice == LOCK_RUNG ? lock_table_waiter(other, l) : NULL;
+			lock__may_deadlock(l) || l->notice == LOCK_RUNG ? lock_table_waiter(other, l)
+									: NULL;
 		struct fs_key k;
 
 		lock__index_key(&k, l);
-		if (indexed(l) && !same)
+		if (lock__may_deadlock(l) && !same)
 			put_or_delete(op, &k, ino, present);
 		lock__bell_key(&k, l);
 		if (l->notice == LOCK_RUNG && (!same || same->notice != LOCK_RUNG))
@@ -105,7 +101,7 @@ void lock__index_drop(const struct lock_call *c)
 	struct fs_key k;
 	struct fs_op op;
 
-	if (!indexed(&c->want) && !c->was_far)
+	if (!lock__may_deadlock(&c->want) && !c->was_far)
 		return;
 	fs__op_begin(&op, c->fs);
 	lock__index_key(&k, &c->want);
@@ -172,7 +168,7 @@ static void reach_from(struct search *s, const struct fs_lock *who)
 
 		s->steps += w->count;
 		for (uint32_t k = 0; s->steps < STEPS_MAX && k < w->count; k++)
-			if (indexed(&w->v[k]) && fs__lock_same_owner(&w->v[k], who) &&
+			if (lock__may_deadlock(&w->v[k]) && fs__lock_same_owner(&w->v[k], who) &&
 			    is_older(&w->v[k], &s->c->want))
 				reach_blockers(s, &s->tables[i], &w->v[k]);
 	}
@@ -333,7 +329,7 @@ int lock__cycle(struct lock_call *c, bool *found)
 	int err;
 
 	*found = false;
-	if (!indexed(&c->want))
+	if (!lock__may_deadlock(&c->want))
 		return 0;
 	s = mem_must_alloc(sizeof(*s));
 	s->c = c;

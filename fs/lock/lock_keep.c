@@ -1,8 +1,7 @@
 /* Delegations: who locks an inode of which nobody has locks gets the say over all of them, and needs
  * no request for more. It is one more entry of the record, in the way of everybody else: they queue up,
- * the holder, who watches the record, sees it, and writes down what its owners hold, without it. As
- * soon as two owners of the mount itself get into each other's way it is given back, too: only who waits
- * in the record is seen by others. */
+ * the holder, who watches the record, sees it, and writes down what its owners hold and wait for,
+ * without it. A long wait ends it, too: only who waits in the record is seen by others. */
 #include "fs/claim/claim.h"
 #include "fs/lock/lock_internal.h"
 
@@ -47,15 +46,43 @@ static bool is_shared_flock(const struct fs_lock *l)
 	return l->kind == FS_LOCK_FLOCK && l->mode == FS_LOCK_SHARED;
 }
 
-bool lock__delegate(struct lock_call *c, struct lock_table *t)
+static bool fits_in_memory(const struct lock_table *t)
 {
-	struct fs *fs = c->fs;
+	return t->waiters.count <= FS_LOCK_HIDDEN_MAX &&
+	       t->held.count + t->waiters.count <= FS_LOCKS_ALONE;
+}
 
-	if (!fs->o.keep_locks || !fs->b.watch || fs->closing || !c->granted || c->n->unsure ||
-	    fs->locks->delegations >= FS_LOCK_DELEGATIONS || !lock_table_empty(&c->n->table) ||
-	    t->waiters.count > 0 || !is_cool(fs, c->n->ino) || is_shared_flock(&c->want))
+static bool may_hide(const struct fs *fs, const struct lock_list *locks)
+{
+	for (uint32_t i = 0; i < locks->count; i++)
+		if (locks->v[i].session != fs->locks->session || is_shared_flock(&locks->v[i]))
+			return false;
+	return true;
+}
+
+/* Processes that take turns at a lock never leave its record empty. */
+static bool wants_delegation(const struct lock_call *c)
+{
+	const struct fs *fs = c->fs;
+
+	return fs->o.keep_locks && fs->b.watch && !fs->closing && c->granted && !c->n->unsure &&
+	       fs->locks->delegations < FS_LOCK_DELEGATIONS && is_cool(fs, c->n->ino) &&
+	       (lock_table_empty(&c->n->table) ||
+		(c->queued && !(c->n->table.flags & LOCK_HOME_DIED)));
+}
+
+bool lock__delegate(struct lock_call *c, struct lock_table *t, struct lock_table *mine)
+{
+	struct lock_list none = mine->waiters;
+
+	CHECK(none.count == 0);
+	if (!(c->renews || wants_delegation(c)) || !fits_in_memory(t) ||
+	    !may_hide(c->fs, &t->held) || !may_hide(c->fs, &t->waiters) ||
+	    add_delegation(c->fs, t) != 0)
 		return false;
-	return add_delegation(fs, t) == 0;
+	mine->waiters = t->waiters;
+	t->waiters = none;
+	return true;
 }
 
 int lock__change_here(struct lock_call *c, lock_edit_fn *edit)
@@ -68,8 +95,9 @@ int lock__change_here(struct lock_call *c, lock_edit_fn *edit)
 	err = lock_table_copy(&t, &n->mine);
 	verdict = err ? err : edit(c, &t);
 	n->used_ns = env_mono_ns(c->fs->b.env);
-	if (verdict >= 0 && (verdict == LOCK_UNSETTLED || t.waiters.count > 0 ||
-			     t.held.count > FS_LOCKS_ALONE || is_shared_flock(&c->want))) {
+	if (verdict < 0) {
+		err = verdict;
+	} else if (!fits_in_memory(&t) || is_shared_flock(&c->want)) {
 		heat(c->fs, n->ino);
 		lock__give_back(c->fs, n);
 		err = 1;
@@ -79,11 +107,30 @@ int lock__change_here(struct lock_call *c, lock_edit_fn *edit)
 		n->mine = t;
 		t = was;
 		n->news = true;
-	} else {
-		err = verdict;
 	}
+	if (n->delegated)
+		lock__wake_waiters(n);
 	lock_table_release(&t);
 	return err;
+}
+
+/* Searches for deadlocks and `paxfs locks` read only the record. */
+bool lock__stops_hiding(struct lock_call *c)
+{
+	uint64_t now = env_mono_ns(c->fs->b.env);
+
+	if (!c->n->delegated) {
+		c->hidden_end_ns = 0;
+		return false;
+	}
+	if (c->hidden_end_ns == 0)
+		c->hidden_end_ns =
+			now + (lock__may_deadlock(&c->want) ? FS_LOCK_HIDDEN_NS : FS_LOCK_KEEP_NS);
+	if (now < c->hidden_end_ns)
+		return false;
+	heat(c->fs, c->n->ino);
+	lock__give_back(c->fs, c->n);
+	return true;
 }
 
 void lock__give_back(struct fs *fs, struct lock_node *n)
@@ -112,26 +159,20 @@ static void hand_over(struct fs *fs, struct lock_node *n)
 	(void)lock__change(&c, lock__edit_nothing, false); /* a failure is mended in the background */
 }
 
-static int edit_show(struct lock_call *c, struct lock_table *t)
+static int edit_show(struct lock_call *, struct lock_table *)
 {
-	int err;
-
-	c->granted = t->waiters.count == 0;
-	if (!c->granted)
-		return LOCK_SAME;
-	err = add_delegation(c->fs, t);
-	return err ? err : LOCK_CHANGED;
+	return LOCK_CHANGED;
 }
 
-/* With the turn: what is held is written down, for people to see; the delegation stays, unless somebody
- * has queued up. */
+/* With the turn: what is held is written down, for people to see; the delegation stays, unless another
+ * mount has queued up. */
 static void show(struct fs *fs, struct lock_node *n)
 {
-	struct lock_call c = {.fs = fs, .n = n};
+	struct lock_call c = {.fs = fs, .n = n, .renews = true};
 
 	lock__give_back(fs, n);
 	n->news = false;
-	if (lock__change(&c, edit_show, true) == 0 && c.granted) {
+	if (lock__change(&c, edit_show, true) == 0 && lock_table_delegation(&n->table)) {
 		n->delegated = true;
 		fs->locks->delegations++;
 	}
@@ -155,7 +196,8 @@ static bool look(struct fs *fs, struct lock_node *n, uint64_t *version)
 {
 	uint64_t tag = n->table.tag;
 
-	if (lock__refresh(fs, n) || n->table.tag != tag || lock_table_empty(&n->table))
+	if (lock__refresh(fs, n) || n->table.tag != tag || lock_table_empty(&n->table) ||
+	    n->table.waiters.count > 0)
 		return false;
 	*version = n->version;
 	return true;

@@ -99,7 +99,7 @@ static int drop(struct fs *fs, struct lock_node *n)
 {
 	struct lock_call c = {.fs = fs, .n = n};
 	int err = lock__turn_take(n, NULL);
-	bool in_use = !lock_table_empty(&n->mine);
+	bool in_use = n->mine.held.count > 0;
 
 	if (err)
 		return err;

@@ -7,6 +7,9 @@
 #define NEAR_WAITERS 2u /* the second one notices if the first is silent */
 #define RUNG_MAX     64u /* in a record, so that one transaction can delete their bells */
 
+static_assert(2 * (1 + FS_LOCK_HIDDEN_MAX + RUNG_MAX) <= TXN_MUTS_MAX,
+	      "one transaction puts the record, and the keys of all waiters in memory");
+
 /* ---- places in the record ---- */
 
 static bool is_same_wait(const struct fs_lock *a, const struct fs_lock *b)
@@ -67,11 +70,19 @@ void lock__move_up(struct lock_table *t)
 
 /* ---- the calls of this mount ---- */
 
+static const struct lock_table *queue_of(const struct lock_node *n)
+{
+	return n->delegated ? &n->mine : &n->table;
+}
+
 static enum lock_way way_of(const struct lock_call *c)
 {
 	const struct lock_node *n = c->n;
-	const struct fs_lock *w = lock_table_waiter(&n->table, &c->want);
+	const struct fs_lock *w;
 
+	if (n->delegated)
+		return LOCK_SLEEPS;
+	w = lock_table_waiter(&n->table, &c->want);
 	if (c->recalls || !w || n->watcher == c || !c->fs->b.watch)
 		return LOCK_WATCHES;
 	if (n->watcher)
@@ -95,7 +106,7 @@ enum lock_way lock__way_to_wait(struct lock_call *c)
 /* The time behind waiters starts anew whenever the queue moves. True: nothing is in the way. */
 static bool look_ahead(struct lock_call *c)
 {
-	const struct lock_table *t = &c->n->table;
+	const struct lock_table *t = queue_of(c->n);
 	uint32_t at = 0;
 	bool by_lock = lock_table_blocker(t, &c->want, &at) != NULL;
 	const struct fs_lock *first = by_lock ? NULL : lock_table_ahead(t, &c->want);
@@ -127,7 +138,8 @@ void lock__wake_waiters(struct lock_node *n)
 /* Without a watcher, a sleeper's copy of the record may be old. */
 static bool may_pass(const struct lock_call *c)
 {
-	return !c->pass && c->behind_ns != 0 && (c->n->watcher || way_of(c) != LOCK_SLEEPS);
+	return !c->pass && c->behind_ns != 0 &&
+	       (c->n->delegated || c->n->watcher || way_of(c) != LOCK_SLEEPS);
 }
 
 /* The waiters ahead may wait for what this owner holds elsewhere, so it does not stay behind them
@@ -143,24 +155,26 @@ bool lock__loses_patience(struct lock_call *c)
 /* A recall counts from its first wait, so that a slow store does not use up the holder's time. */
 uint64_t lock__wait_end_ns(struct lock_call *c)
 {
-	uint64_t now = env_mono_ns(c->fs->b.env);
+	uint64_t now = env_mono_ns(c->fs->b.env), end_ns;
 
 	if (c->recalls && c->recall_end_ns == 0)
 		c->recall_end_ns = now + FS_LOCK_RECALL_NS;
 	if (c->recalls)
 		return c->recall_end_ns;
 	if (may_pass(c))
-		return c->behind_ns + FS_LOCK_PATIENCE_NS;
-	return now + (way_of(c) == LOCK_SLEEPS ? FS_LOCK_PATIENCE_NS : FS_LOCK_WATCH_NS);
+		end_ns = c->behind_ns + FS_LOCK_PATIENCE_NS;
+	else
+		end_ns = now + (way_of(c) == LOCK_SLEEPS ? FS_LOCK_PATIENCE_NS : FS_LOCK_WATCH_NS);
+	return c->hidden_end_ns ? u64_min(end_ns, c->hidden_end_ns) : end_ns;
 }
 
 static struct trace_place place_of(const struct lock_call *c)
 {
 	uint32_t at = 0;
-	const struct fs_lock *l = lock_table_blocker(&c->n->table, &c->want, &at);
+	const struct fs_lock *l = lock_table_blocker(queue_of(c->n), &c->want, &at);
 
 	if (!l)
-		l = lock_table_ahead(&c->n->table, &c->want);
+		l = lock_table_ahead(queue_of(c->n), &c->want);
 	return (struct trace_place){TRACE_FILE_LOCK, .pid = l ? l->pid : 0,
 				    .holder = l ? l->session : 0};
 }

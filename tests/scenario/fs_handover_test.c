@@ -249,6 +249,41 @@ static void locks_and_numbers_stay(void)
 	stop(&mount);
 }
 
+static void wait_for_lock(void *wait)
+{
+	struct fs_lock next = whole;
+
+	next.kind = FS_LOCK_FLOCK;
+	next.owner++;
+	CHECK_ERR(fs_lock_set(mount.fs, inos[0], &next, wait), ERR_INTERRUPTED);
+}
+
+static bool has_waiter(struct kvf *, void *)
+{
+	return lock__node_find(mount.fs, inos[0])->mine.waiters.count > 0;
+}
+
+/* The successor runs their calls again, and would wait behind their old entries. */
+static void waiters_in_memory_are_not_saved(void)
+{
+	struct fs_lock first = whole;
+	struct fs_lock_wait wait = {0};
+	struct fiber_group waiter = {0};
+
+	begin((struct fs_options){.keep_locks = true});
+	first.kind = FS_LOCK_FLOCK;
+	CHECK_OK(fs_file_lock(mount.files[0], &first, NULL));
+	CHECK_OK(fiber_group_start(&waiter, loop_fibers(f.loop), wait_for_lock, &wait));
+	CHECK_TRUE(kvf_wait(&f, has_waiter, NULL));
+	save();
+	fs_lock_interrupt(&wait);
+	fiber_group_join(&waiter);
+	load();
+	CHECK_TRUE(fs_locked_here(mount.fs, inos[0]));
+	CHECK_FALSE(has_waiter(&f, NULL));
+	stop(&mount);
+}
+
 static void orphans_stay(void)
 {
 	begin((struct fs_options){0});
@@ -571,6 +606,7 @@ static void on_a_store(void (*fn)(void))
 static void upgrade_cases(void)
 {
 	locks_and_numbers_stay();
+	waiters_in_memory_are_not_saved();
 	orphans_stay();
 	deletions_go_on();
 	a_pause_is_given_up();

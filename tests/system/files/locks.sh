@@ -118,6 +118,30 @@ test_counters_under_a_lock() {
 	wait
 	[ "$(cat "$MNT/n")" -eq 200 ]
 }
+test_one_mounts_processes_take_turns_without_the_store() {
+	local before takers=()
+	take_turns() { # take_turns MOUNT COUNT [FILE]: ends early when FILE exists
+		perl -e 'open my $f, "<", shift or die; my ($count, $stop) = @ARGV;
+			while ($count-- && !-e $stop) { flock $f, 2 or die; flock $f, 8 or die }' "$1/turns" "$2" "${3:-}"
+	}
+	is_taken() { ! flock -n "$MNT/turns" true; }
+	trap 'touch "$T/enough"' EXIT
+	touch "$MNT/turns"
+	before=$(mount_figure "$MNT" writes)
+	for _ in {1..8}; do
+		take_turns "$MNT" 500 &
+		takers+=($!)
+	done
+	for taker in "${takers[@]}"; do wait "$taker"; done
+	[ $(($(mount_figure "$MNT" writes) - before)) -lt 200 ]
+	for i in {0..7}; do
+		take_turns "$MNT" -1 "$T/enough" &
+		takers[i]=$!
+	done
+	until_true 20 is_taken
+	flock -w 20 "$MNT2/turns" touch "$T/enough"
+	for taker in "${takers[@]}"; do wait "$taker"; done
+}
 test_sqlite_with_two_writers() {
 	sqlite3 "$MNT/db" 'create table t (who text, n integer);'
 	insert() { # insert MNT NAME

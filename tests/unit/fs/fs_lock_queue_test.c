@@ -217,7 +217,160 @@ FSC_CASE(a_silent_reader_holds_up_no_other)
 	CHECK_ERR(flock_as(m, f, 1, EX), ERR_WOULD_BLOCK);
 }
 
+/* ---- under a delegation ---- */
+
+static uint32_t waiters_in_record(struct fsx_mount *m, fs_ino f)
+{
+	struct fsx_mount *n = other(m);
+	struct lock_node *node = lock__node_get(n->fs, f);
+	uint32_t count;
+
+	CHECK_OK(lock__refresh(n->fs, node));
+	count = node->table.waiters.count;
+	lock__node_put(n->fs, node);
+	return count;
+}
+
+/* The holder goes to the end of the queue, and the next one gets the lock. Returns the requests. */
+static uint64_t take_turns(struct queue *q, unsigned *next, unsigned turns)
+{
+	struct fsx *x = q->holder->x;
+	uint64_t before = x->execs;
+
+	for (unsigned i = 0; i < turns; i++, *next = (*next + 1) % q->count) {
+		struct fs_lock former = q->held;
+
+		hand_to(q, *next, NS_PER_MS);
+		start(&q->w[*next], q->holder, q->f, former);
+		pass(NS_PER_MS);
+	}
+	return x->execs - before;
+}
+
+static void end_turns(struct queue *q, unsigned next)
+{
+	for (unsigned i = 0; i < q->count; i++)
+		hand_to(q, (next + i) % q->count, NS_PER_MS);
+	drain(q, q->count);
+}
+
+FSC_CASE(the_processes_of_one_mount_take_turns_in_memory)
+{
+	keeping = m->fs->o.keep_locks = true;
+	for (uint8_t kind = FS_LOCK_FLOCK; kind <= FS_LOCK_POSIX; kind++) {
+		struct queue *q = queue_up(m, kind, 7, 0);
+		struct fs_lock stranger = q->held;
+		unsigned next = 0;
+
+		stranger.owner = 99;
+		CHECK_ERR(set(m, q->f, stranger), ERR_WOULD_BLOCK);
+		CHECK_U64_EQ(take_turns(q, &next, 100), 0);
+		/* every 2 s, the mount shows its locks */
+		CHECK_TRUE(take_turns(q, &next, 5000) <= 5 * 4);
+		end_turns(q, next);
+	}
+}
+
+FSC_CASE(another_mount_joins_the_end_of_a_queue_in_memory)
+{
+	keeping = m->fs->o.keep_locks = true;
+	for (uint8_t kind = FS_LOCK_FLOCK; kind <= FS_LOCK_POSIX; kind++) {
+		struct queue *q = queue_up(m, kind, 5, 0);
+		struct fs_lock l = q->held;
+
+		CHECK_U64_EQ(waiters_in_record(m, q->f), 0);
+		for (; q->count < 8; q->count++) {
+			l.owner = 50 + q->count;
+			start(&q->w[q->count], q->count == 5 ? other(m) : m, q->f, l);
+			pass(MOMENT_NS);
+		}
+		CHECK_U64_EQ(waiters_in_record(m, q->f), 8);
+		drain(q, 0);
+	}
+}
+
+FSC_CASE(a_long_wait_reaches_the_record)
+{
+	keeping = m->fs->o.keep_locks = true;
+	for (uint8_t kind = FS_LOCK_FLOCK; kind <= FS_LOCK_POSIX; kind++) {
+		struct queue *q = queue_up(m, kind, 3, 0);
+
+		pass((kind == FS_LOCK_POSIX ? FS_LOCK_HIDDEN_NS : FS_LOCK_KEEP_NS) - NS_PER_MS);
+		CHECK_U64_EQ(waiters_in_record(m, q->f), 0);
+		pass(2 * NS_PER_MS);
+		CHECK_U64_EQ(waiters_in_record(m, q->f), 3);
+		CHECK_U64_EQ(index_entries(m->x), kind == FS_LOCK_POSIX ? 3 : 0);
+		drain(q, 0);
+	}
+}
+
+FSC_CASE(a_busy_queue_returns_to_memory)
+{
+	keeping = m->fs->o.keep_locks = true;
+	for (uint8_t kind = FS_LOCK_FLOCK; kind <= FS_LOCK_POSIX; kind++) {
+		struct queue *q = queue_up(m, kind, 7, 0);
+		unsigned next = 0;
+
+		pass(FS_LOCK_KEEP_NS + FS_LOCK_COOL_NS / 2);
+		CHECK_TRUE(take_turns(q, &next, 10) >= 10);
+		pass(FS_LOCK_COOL_NS);
+		(void)take_turns(q, &next, 10);
+		CHECK_U64_EQ(take_turns(q, &next, 100), 0);
+		CHECK_U64_EQ(index_entries(m->x), 0);
+		end_turns(q, next);
+	}
+}
+
+FSC_CASE(too_many_waiters_for_memory_keep_their_order)
+{
+	struct queue *q;
+
+	keeping = m->fs->o.keep_locks = true;
+	q = queue_up(m, FS_LOCK_POSIX, FS_LOCK_HIDDEN_MAX + 1, 0);
+	CHECK_U64_EQ(waiters_in_record(m, q->f), q->count);
+	drain(q, 0);
+}
+
+FSC_CASE(a_full_store_takes_the_waiters_one_by_one)
+{
+	struct queue *q;
+
+	keeping = m->fs->o.keep_locks = true;
+	q = queue_up(m, FS_LOCK_POSIX, 40, 0);
+	m->x->full = true;
+	pass(2 * FS_LOCK_HIDDEN_NS);
+	CHECK_U64_EQ(waiters_in_record(m, q->f), q->count);
+	for (unsigned i = 0; i < q->count; i++) {
+		fs_lock_interrupt(&q->w[i].w);
+		expect_done(&q->w[i], ERR_INTERRUPTED);
+	}
+	drain(q, q->count);
+}
+
+FSC_CASE(a_lost_session_wakes_the_waiters_in_memory)
+{
+	struct queue *q;
+
+	keeping = m->fs->o.keep_locks = true;
+	q = queue_up(m, FS_LOCK_FLOCK, 3, 0);
+	fsx_next_session(m);
+	pass(MOMENT_NS);
+	for (unsigned i = 0; i < q->count; i++) {
+		CHECK_TRUE(q->w[i].done);
+		CHECK_ERR(q->w[i].err, ERR_SESSION);
+	}
+	CHECK_OK(set(m, q->f, q->held));
+	drain(q, q->count);
+}
+
 static const struct check_test tests[] = {
+	CHECK_TEST(the_processes_of_one_mount_take_turns_in_memory),
+	CHECK_TEST(another_mount_joins_the_end_of_a_queue_in_memory),
+	CHECK_TEST(a_long_wait_reaches_the_record),
+	CHECK_TEST(a_busy_queue_returns_to_memory),
+	CHECK_TEST(too_many_waiters_for_memory_keep_their_order),
+	CHECK_TEST(a_full_store_takes_the_waiters_one_by_one),
+	CHECK_TEST(a_lost_session_wakes_the_waiters_in_memory),
 	CHECK_TEST(a_hand_over_costs_the_same_with_any_queue),
 	CHECK_TEST(the_queue_moves_up_past_waiters_that_leave),
 	CHECK_TEST(the_queue_moves_up_past_waiters_that_leave_kept),

@@ -22,9 +22,7 @@ static uint64_t length_of(const struct mount_part *w)
 	return w->range.to - w->range.from;
 }
 
-/* A direct request ends when it has WRITE_SIZE_MAX of whole pages, and each of the call's @buffers
- * can waste two. A buffered one can end anywhere. */
-static bool may_be_cut(const struct mount_part *w, uint64_t buffers)
+bool mount__part_may_be_cut(const struct mount_part *w, uint64_t buffers)
 {
 	uint64_t page = (uint64_t)getpagesize(), len = length_of(w);
 
@@ -72,7 +70,7 @@ static int find_end(struct mount_pages *p, const struct mount_part *w, struct mo
 {
 	int err;
 
-	if (call->bytes == length_of(w) || !may_be_cut(w, call->buffers))
+	if (call->bytes == length_of(w) || !mount__part_may_be_cut(w, call->buffers))
 		return 0;
 	err = mount__write_call_read(p->mount, w, call);
 	if (err || call->bytes == 0)
@@ -90,7 +88,7 @@ static int find_end(struct mount_pages *p, const struct mount_part *w, struct mo
 static bool is_look_due(const struct mount_pages *p, const struct mount_part *w,
 			const struct fs_write_how *how)
 {
-	return p->append.has_seen_flag || (how->append && may_be_cut(w, IOV_MAX));
+	return p->append.has_seen_flag || (how->append && mount__part_may_be_cut(w, IOV_MAX));
 }
 
 /* Sets `append` and `continues`. ERR_NOT_FOUND: the call is unknown, or its length is. */
@@ -212,7 +210,7 @@ static void note_stored(struct mount_pages *p, const struct mount_part *w,
 	p->append.last.flushes = p->flushes;
 	p->append.last.is_unchecked = *how->pending || w->range.to < p->inode->size_max;
 	p->append.last.may_continue =
-		is_known ? how->continues : (how->append || how->if_at_end) && may_be_cut(w, IOV_MAX);
+		is_known ? how->continues : (how->append || how->if_at_end) && mount__part_may_be_cut(w, IOV_MAX);
 }
 
 int mount__append_store(struct mount_pages *p, struct mount_transfer *t, struct fs_file *f,

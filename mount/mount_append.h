@@ -18,6 +18,10 @@ struct mount_part { /* a WRITE of a program */
 	bool buffered;
 };
 
+/* A direct request ends when it has WRITE_SIZE_MAX of whole pages, and each of the call's @buffers
+ * can waste two. A buffered one can end anywhere. */
+bool mount__part_may_be_cut(const struct mount_part *w, uint64_t buffers);
+
 /* Stores @w as its system call asks. @t is its running transfer, which grows to the whole file if
  * @w turns out to be an append. Changes @how. Results as fs_write_how. */
 int mount__append_store(struct mount_pages *p, struct mount_transfer *t, struct fs_file *f,
@@ -35,7 +39,7 @@ struct mount_write_call {
 	uint64_t bytes;	 /* 0: unknown */
 	/* Only mount__write_call_read sets these, and the bytes of a vector: */
 	uint64_t serial; /* the thread's finished writes */
-	uint64_t ino;	 /* with a flag: st_ino of the descriptor */
+	uint64_t ino;	 /* with a flag, or more bytes than the part: st_ino of the descriptor */
 	bool has_head;	 /* with a flag: the call's data begins as the part does */
 };
 

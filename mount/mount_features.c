@@ -14,6 +14,7 @@
 #define OLDEST_MINOR	  34u /* Linux 5.14 and 5.15 */
 #define COPY_SIZE_MINOR	  37u /* Linux 6.1 */
 #define EXPIRE_ONLY_MINOR 38u /* Linux 6.2; its flag came in 6.5 */
+#define PARALLEL_MINOR	  40u /* Linux 6.9; earlier ones would let writes run beside a mapping */
 #define FIRM_NAMES_MINOR  42u /* Linux 6.14 */
 #define NO_COPIES_MINOR	  44u /* Linux 6.16 and 6.17 */
 #define FOLIOS_MINOR	  47u /* Linux 7.4, which also brings the flag for SYNCFS */
@@ -78,6 +79,7 @@ struct mount_features mount_features_of(const struct mount_evidence *e)
 		.expires_names =
 			e->offered & MOUNT_HAS_EXPIRE_ONLY || e->minor >= EXPIRE_ONLY_MINOR,
 		.direct_mmap = (e->agreed & MOUNT_DIRECT_IO_ALLOW_MMAP) != 0,
+		.parallel_writes = e->minor >= PARALLEL_MINOR,
 		.names_drift = e->minor < FIRM_NAMES_MINOR,
 		.writes_late = e->may_copy_pages || e->minor < NO_COPIES_MINOR,
 		.clears_padding = e->minor >= NO_COPIES_MINOR,

@@ -31,6 +31,7 @@ struct mount_features {
 	bool copy_raises_size; /* 6.1: it knows the new size after copy_file_range */
 	bool expires_names;    /* 6.2: a notice can expire a name without dropping it */
 	bool direct_mmap;      /* 6.6: programs can map a descriptor that bypasses the pages */
+	bool parallel_writes;  /* 6.9: direct writes can share the lock of their inode */
 	bool names_drift;      /* before 6.14: the move of a dentry changes an unread LOOKUP's name */
 	bool writes_late;      /* before 6.16: munmap does not wait for its write-back */
 	bool clears_padding;   /* 6.17: write-back may zero a page beyond the file's size */

@@ -8,8 +8,8 @@
 #include "mount/cache/mount_pages.h"
 #include "mount/fence/mount_fence.h"
 #include "mount/handover/mount_takeover.h"
-#include "mount/mount_append.h"
 #include "mount/mount_calls.h"
+#include "mount/mount_parallel.h"
 #include "mount/views/mount_views.h"
 
 /* Asynchronous writes share the kernel's background slots with the requests that a refresh waits
@@ -173,6 +173,8 @@ static int write_in_turn(struct write *w)
 	if (how.append || (w->has_o_direct && w->offset >= e->append_min))
 		t.range = MOUNT_WHOLE_FILE;
 	err = mount__transfer_begin(p, &t);
+	if (!err && !w->buffered && !how.append && !w->has_o_direct)
+		err = mount__split_order(p, &t, &part);
 	if (w->buffered) {
 		e->filled = true;
 		mount__keep_soon(p);

@@ -20,6 +20,7 @@ enum { ARG_FD, ARG_DATA, ARG_COUNT, ARG_FLAGS = 5 };
 struct call_look {
 	struct mount_job job;
 	pid_t thread;
+	uint64_t part_bytes;
 	int err;
 	struct mount_write_call call;
 	uint8_t head[MOUNT_HEAD_SIZE];
@@ -99,7 +100,7 @@ static void look_on_thread(struct mount_job *job)
 	if (l->call.vector)
 		read_vector(l);
 	snprintf(name, sizeof(name), "fdinfo/%d", l->call.fd);
-	if (l->call.flag)
+	if (l->call.flag || l->call.bytes > l->part_bytes)
 		l->call.ino = read_number(l->thread, name, "ino");
 }
 
@@ -113,6 +114,7 @@ static int read_once(struct mount *mt, const struct mount_part *w, uint64_t end_
 	int err;
 
 	l->thread = w->thread;
+	l->part_bytes = len;
 	mount__job_start(mt->pools[MOUNT_POOL_PROC], &l->job, look_on_thread);
 	while (blocked < 2 && !mount__job_wait(&l->job, BLOCKED_NS) && !fiber_interrupted() &&
 	       now_ns(mt) < end_ns)

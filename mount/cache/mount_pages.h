@@ -109,6 +109,12 @@ struct mount_pages {
 		} last;
 	} append;
 
+	struct mount_split { /* mount_parallel.c: a call that has more parts */
+		pid_t thread;	 /* 0: there is none */
+		uint64_t serial; /* the thread's finished writes */
+		struct mount_range range;
+	} split;
+
 	/* mount_keep.c */
 	enum { WATCH_NONE, WATCH_YOUNG, WATCH_STARTING, WATCH_ON } watch;
 	bool kept;	      /* the keeper's fiber exists */

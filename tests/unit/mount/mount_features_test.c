@@ -33,6 +33,16 @@ static void names_drift_before_linux_6_14(void)
 	CHECK_TRUE(mount_features_of(&e).names_drift);
 }
 
+static void writes_run_in_parallel_from_linux_6_9_on(void)
+{
+	struct mount_evidence e = linux_7_3();
+
+	e.minor = 40;
+	CHECK_TRUE(mount_features_of(&e).parallel_writes);
+	e.minor = 39;
+	CHECK_FALSE(mount_features_of(&e).parallel_writes);
+}
+
 static void a_backport_counts(void)
 {
 	struct mount_evidence e = linux_7_3();
@@ -70,6 +80,7 @@ static void the_limit_for_users_lowers_the_background(void)
 static const struct check_test tests[] = {
 	CHECK_TEST(either_sign_means_late_write_back),
 	CHECK_TEST(names_drift_before_linux_6_14),
+	CHECK_TEST(writes_run_in_parallel_from_linux_6_9_on),
 	CHECK_TEST(a_backport_counts),
 	CHECK_TEST(rhel_8_and_linux_5_10_are_too_old),
 	CHECK_TEST(the_limit_for_users_lowers_the_background),

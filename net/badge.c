@@ -35,7 +35,8 @@ void net_badge_free(struct net_badge *b)
 {
 	if (!b)
 		return;
-	openssl.SSL_CTX_free(b->context);
+	if (b->context) /* else OpenSSL may not be loaded */
+		openssl.SSL_CTX_free(b->context);
 	pthread_mutex_destroy(&b->lock);
 	net_secret_free(b->key);
 	net_secret_free(b->signer);

@@ -210,7 +210,8 @@ static void note_stored(struct mount_pages *p, const struct mount_part *w,
 	p->append.last.flushes = p->flushes;
 	p->append.last.is_unchecked = *how->pending || w->range.to < p->inode->size_max;
 	p->append.last.may_continue =
-		is_known ? how->continues : (how->append || how->if_at_end) && mount__part_may_be_cut(w, IOV_MAX);
+		is_known ? how->continues
+			 : (how->append || how->if_at_end) && mount__part_may_be_cut(w, IOV_MAX);
 }
 
 int mount__append_store(struct mount_pages *p, struct mount_transfer *t, struct fs_file *f,

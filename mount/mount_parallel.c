@@ -59,7 +59,8 @@ int mount__reply_opened(fuse_req_t req, const struct fuse_entry_param *created,
 	open.open_flags |= fi->direct_io ? FOPEN_DIRECT_IO : 0;
 	open.open_flags |= fi->keep_cache ? FOPEN_KEEP_CACHE : 0;
 	open.open_flags |= fi->noflush ? FOPEN_NOFLUSH : 0;
-	open.open_flags |= may_write_in_parallel(fuse_req_userdata(req), fi) ? OPEN_PARALLEL_WRITES : 0;
+	open.open_flags |=
+		may_write_in_parallel(fuse_req_userdata(req), fi) ? OPEN_PARALLEL_WRITES : 0;
 	return fuse_reply_iov(req, iov, 2);
 }
 
@@ -78,7 +79,8 @@ static int find_split(struct mount_pages *p, const struct mount_part *w, struct 
 	err = mount__write_call_read(p->mount, w, &call);
 	if (err || call.ino != fs_ino_shown(p->ino)) /* after AIO, it may be a later call */
 		return err == ERR_NOT_FOUND ? 0 : err;
-	*split = (struct mount_split){w->thread, call.serial, {w->range.from, w->range.from + call.bytes}};
+	*split = (struct mount_split){
+		w->thread, call.serial, {w->range.from, w->range.from + call.bytes}};
 	if (p->split.thread == w->thread && p->split.serial == call.serial)
 		split->range = p->split.range;
 	if (w->range.to >= split->range.to)
@@ -100,7 +102,8 @@ static int await_split(struct mount_pages *p, const struct mount_part *w)
 	if (err != ERR_TIMEOUT)
 		return err;
 	other.thread = was.thread;
-	err = p->mount->pause.parking ? ERR_NOT_FOUND : mount__write_call_read(p->mount, &other, &call);
+	err = p->mount->pause.parking ? ERR_NOT_FOUND
+				      : mount__write_call_read(p->mount, &other, &call);
 	if (err == ERR_INTERRUPTED || (!err && call.serial == was.serial))
 		return err;
 	if (p->split.thread == was.thread && p->split.serial == was.serial)

@@ -76,9 +76,9 @@ static void add_difference(struct fs_op *op, fs_ino ino, const struct lock_table
 {
 	for (uint32_t i = 0; i < of->waiters.count; i++) {
 		const struct fs_lock *l = &of->waiters.v[i];
-		const struct fs_lock *same =
-			lock__may_deadlock(l) || l->notice == LOCK_RUNG ? lock_table_waiter(other, l)
-									: NULL;
+		const struct fs_lock *same = lock__may_deadlock(l) || l->notice == LOCK_RUNG
+						     ? lock_table_waiter(other, l)
+						     : NULL;
 		struct fs_key k;
 
 		lock__index_key(&k, l);

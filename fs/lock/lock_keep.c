@@ -1,7 +1,8 @@
-/* Delegations: who locks an inode of which nobody has locks gets the say over all of them, and needs
- * no request for more. It is one more entry of the record, in the way of everybody else: they queue up,
- * the holder, who watches the record, sees it, and writes down what its owners hold and wait for,
- * without it. A long wait ends it, too: only who waits in the record is seen by others. */
+/* Delegations: who locks an inode of which nobody has locks gets the say over all of them, and
+ * needs no request for more. It is one more entry of the record, in the way of everybody else: they
+ * queue up, the holder, who watches the record, sees it, and writes down what its owners hold and
+ * wait for, without it. A long wait ends it, too: only who waits in the record is seen by others.
+ */
 #include "fs/claim/claim.h"
 #include "fs/lock/lock_internal.h"
 
@@ -164,8 +165,8 @@ static int edit_show(struct lock_call *, struct lock_table *)
 	return LOCK_CHANGED;
 }
 
-/* With the turn: what is held is written down, for people to see; the delegation stays, unless another
- * mount has queued up. */
+/* With the turn: what is held is written down, for people to see; the delegation stays, unless
+ * another mount has queued up. */
 static void show(struct fs *fs, struct lock_node *n)
 {
 	struct lock_call c = {.fs = fs, .n = n, .renews = true};

@@ -109,7 +109,7 @@ struct mount_pages {
 		} last;
 	} append;
 
-	struct mount_split { /* mount_parallel.c: a call that has more parts */
+	struct mount_split {	 /* mount_parallel.c: a call that has more parts */
 		pid_t thread;	 /* 0: there is none */
 		uint64_t serial; /* the thread's finished writes */
 		struct mount_range range;

@@ -122,6 +122,25 @@ static void judge_versions(const struct reach *r, struct health *h)
 	}
 }
 
+/* A silent node's machine is known only by its address. */
+static void judge_machine(const struct reach *r, const struct reach_node *first, struct health *h)
+{
+	struct slice host = kv_machine_at(first->address);
+	uint32_t count = 0;
+
+	for (const struct reach_node *n = r->nodes; n < r->nodes + r->count; n++) {
+		if (!slice_eq(kv_machine_at(n->address), host))
+			continue;
+		if (n < first || !n->err)
+			return;
+		count++;
+	}
+	if (count > 1)
+		health__find(h, HEALTH_WARNING, HEALTH_NODE_DOWN, 0,
+			     "all %u nodes of the machine %.*s are down: %s", count, (int)host.len,
+			     host.p, first->why);
+}
+
 void health__judge_status(const struct health_facts *f, struct health *h)
 {
 	const struct reach *r = f->reach;
@@ -129,6 +148,7 @@ void health__judge_status(const struct health_facts *f, struct health *h)
 	judge_groups(f, h);
 	for (const struct reach_node *n = r->nodes; n < r->nodes + r->count; n++) {
 		if (n->err) {
+			judge_machine(r, n, h);
 			health__find(h, HEALTH_WARNING, HEALTH_NODE_DOWN, n->id,
 				     "node %u at %s is down: %s%s", n->id, n->address, n->why,
 				     n->frozen ? REACH_IF_FROZEN : "");

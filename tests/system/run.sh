@@ -60,7 +60,7 @@ done
 
 # They mostly wait, for disks and for timeouts: LANES at a time. Each has a store, mounts and ports of its own.
 # `package` runs after the others, because compressors and lintian would take their processors.
-BOOTED='deploy boot download fscrypt_boot leave lost_site procedures rolling second_site services' # in a lane of their own, on one Debian root
+BOOTED='deploy boot download fscrypt_boot leave lost_site procedures rolling second_site services siblings' # in a lane of their own, on one Debian root
 LANES=${LANES:-3}
 work=$(mktemp -d "${TMPDIR:-/tmp}/paxfs-system.XXXXXX") || cannot "no scratch directory"
 trap 'umount -l "$work/memory" 2>/dev/null; rm -rf "$work"' EXIT

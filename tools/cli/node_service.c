@@ -106,7 +106,8 @@ int node_service_choose(const char *command, const char *data, struct node_servi
 		return cli_error(CLI_FAILED, "no service of this machine keeps its data in %s",
 				 data);
 	if (count > 1)
-		return cli_usage(command, "this machine has several nodes: give %s", all.text);
+		return cli_usage(command, "this machine has several nodes: give %s%s",
+				 strcmp(command, "leave") == 0 ? "--all or " : "", all.text);
 	return CLI_OK;
 }
 

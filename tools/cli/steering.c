@@ -11,6 +11,7 @@
 #include "kv/roster/kept.h"
 #include "kv/roster/plan/plan.h"
 #include "kv/roster/steward.h"
+#include "tools/cli/passes.h"
 #include "tools/cli/patience.h"
 #include "tools/output/progress_line.h"
 #include "tools/output/status_text.h"
@@ -279,6 +280,79 @@ int steering_look_empty(struct steering *s, struct msg *text)
 	msg_set(text, 0, "node %u: ", n->id);
 	census_tell_node(s->census, n, text);
 	return STEERING_GO_ON;
+}
+
+int steering_offer_node(struct steering *s, const char *kind, char token[KV_TOKEN_SIZE])
+{
+	struct kv_access_request q = {.op = KV_ACCESS_GRANT};
+	struct net_secret *secret = net_secret_random();
+	struct kv_pass pass = {.role = KV_ROLE_NODE, .token = net_secret_public(secret)};
+	char *addresses = census_addresses(s->census);
+	int rc;
+
+	(void)snprintf(pass.name, sizeof(pass.name), "%s-%08x", kind,
+		       (unsigned)env_random(loop_env(s->session->loop)));
+	admin_add_pass(&q.with, &pass);
+	rc = passes_change(s->session, addresses, &q, NULL);
+	passes_token(s->session, &s->census->roster, secret, token);
+	kv_access_release(&q.with);
+	net_secret_free(secret);
+	mem_free(addresses);
+	return rc;
+}
+
+/* ---- machines ---- */
+
+bool steering_is_machine(const char *word)
+{
+	return kv_is_plain_name(word) && !strchr(word, ',') && word[strspn(word, "+-0123456789")];
+}
+
+int steering_find_machine(const struct census *c, const char *name, uint32_t max, uint32_t *ids,
+			  uint32_t *count)
+{
+	const struct kv_roster_node *n, *end = c->roster.nodes + c->roster.node_count;
+	uint32_t before = *count;
+
+	for (n = c->roster.nodes; n < end; n++) {
+		if (n->state == KV_NODE_GONE ||
+		    !slice_eq(kv_survey_machine(&c->survey, n), slice_str(name)))
+			continue;
+		if (*count == max)
+			return cli_error(CLI_FAILED,
+					 "the machine %s has too many nodes: give their ids", name);
+		ids[(*count)++] = n->id;
+	}
+	if (*count > before)
+		return CLI_OK;
+	return cli_error(
+		CLI_FAILED,
+		"no node has the id or the machine \"%s\": `paxfs nodes` lists ids and addresses",
+		name);
+}
+
+int steering_check_other_machines(const struct census *c, uint32_t node, const char *otherwise)
+{
+	const struct kv_roster *r = &c->roster;
+	struct slice seen[GROUP_REPLICAS_MAX + 1] = {
+		kv_survey_machine(&c->survey, kv_roster_node(r, node))};
+	uint32_t others = 0;
+
+	for (uint32_t i = 0; i < r->node_count && others < r->replicas; i++) {
+		struct slice machine = kv_survey_machine(&c->survey, &r->nodes[i]);
+		bool is_new = r->nodes[i].state == KV_NODE_ACTIVE;
+
+		for (uint32_t k = 0; k <= others; k++)
+			is_new = is_new && !slice_eq(seen[k], machine);
+		if (is_new)
+			seen[++others] = machine;
+	}
+	if (others == r->replicas)
+		return CLI_OK;
+	return cli_error(CLI_FAILED,
+			 "the copies of a group need %u machine%s, and %u would remain: add a "
+			 "machine first, or %s",
+			 r->replicas, r->replicas == 1 ? "" : "s", others, otherwise);
 }
 
 /* ---- output ---- */

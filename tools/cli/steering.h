@@ -3,6 +3,7 @@
 #ifndef PAXFS_TOOLS_CLI_STEERING_H
 #define PAXFS_TOOLS_CLI_STEERING_H
 
+#include "kv/access/token.h"
 #include "kv/roster/rescue_wire.h"
 #include "kv/roster/steer.h"
 #include "tools/ask/census.h"
@@ -44,6 +45,15 @@ int steering_confirm(const struct steering *s, const char *deed);
 int steering_call(const struct steering *s, uint32_t node, uint8_t type, struct slice body,
 		  uint64_t wait_ns);
 int steering_ask(struct steering *s); /* until the roster has s->request */
+/* Grants a new node's token, whose name begins with @kind. The caller wipes @token. */
+int steering_offer_node(struct steering *s, const char *kind, char token[KV_TOKEN_SIZE]);
+bool steering_is_machine(const char *word); /* it is a name, and no attempt at a list of ids */
+/* Appends the nodes of a machine, as `paxfs nodes -o json` names it, to @ids. Fails if there are
+ * none. */
+int steering_find_machine(const struct census *c, const char *name, uint32_t max, uint32_t *ids,
+			  uint32_t *count);
+/* Fails if copies of a group would share a machine without that of @node. @otherwise is advice. */
+int steering_check_other_machines(const struct census *c, uint32_t node, const char *otherwise);
 /* Is the node known to have a kept copy? If so, @why names it. */
 bool steering_has_kept_copy(const struct census *c, uint32_t node, struct msg *why);
 

@@ -1,4 +1,5 @@
-/* overlap CASE FILE: threads write into one file at the same time. Each case also passes on ext4. */
+/* overlap CASE FILE: threads write into one file at the same time. Each case also passes on ext4.
+ */
 #include <err.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -55,7 +56,8 @@ static void fill(int byte, long offset, long len)
 	free(data);
 }
 
-/* Returns the byte that fills the range. The reader closes again, or the writers would take turns. */
+/* Returns the byte that fills the range. The reader closes again, or the writers would take turns.
+ */
 static int byte_of(long offset, long len)
 {
 	static unsigned char data[LARGE];
@@ -91,13 +93,15 @@ static void store_under_a_lock(void)
 {
 	static unsigned char count, seen;
 	int other = open(path, O_RDWR);
-	unsigned char *map = mmap(nullptr, (THREADS + 1) * PAGE, PROT_READ | PROT_WRITE, MAP_SHARED, other, 0);
+	unsigned char *map =
+		mmap(nullptr, (THREADS + 1) * PAGE, PROT_READ | PROT_WRITE, MAP_SHARED, other, 0);
 
 	MUST(map != MAP_FAILED && flock(other, LOCK_EX) == 0);
 	MUST(map[THREADS * PAGE] == count && map[0] >= seen);
 	map[THREADS * PAGE] = ++count;
 	seen = map[0];
-	MUST(flock(other, LOCK_UN) == 0 && munmap(map, (THREADS + 1) * PAGE) == 0 && close(other) == 0);
+	MUST(flock(other, LOCK_UN) == 0 && munmap(map, (THREADS + 1) * PAGE) == 0 &&
+	     close(other) == 0);
 }
 
 /* ---- the kernel splits large writes ---- */

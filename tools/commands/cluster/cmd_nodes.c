@@ -12,13 +12,14 @@
 
 static const char help[] =
 	"usage: paxfs nodes [-o json]\n"
-	"       paxfs nodes drain|replace ID [--wait]\n"
-	"       paxfs nodes resume|forget ID\n"
+	"       paxfs nodes drain|replace ID|MACHINE [--wait]\n"
+	"       paxfs nodes resume|forget ID|MACHINE\n"
 	"       paxfs nodes ready ID | --data DIR\n\n"
 	"Lists the nodes: state, address, version, replicas, the groups that each leads,\n"
 	"stored data (an estimate), used and free disk space, calls a second, how full\n"
 	"the disk is, and how much new data the node can take. Exit status 1 if a group\n"
-	"lacks a copy. `paxfs node --join` adds a node.\n\n"
+	"lacks a copy. `paxfs node --join` adds a node. MACHINE is an IP address or the\n"
+	"name from --machine, and stands for all its nodes.\n\n"
 	"  drain    moves all replicas off a running node\n"
 	"  replace  gives a dead node up now: other nodes get copies of its groups.\n"
 	"           Exit status 1 if some fit nowhere; the others still move\n"
@@ -180,6 +181,59 @@ static int check_kept_copy(const struct steering *s)
 	return CLI_OK;
 }
 
+static int await_change(struct steering *s)
+{
+	struct msg unfit;
+
+	if (s->waits)
+		return steering_await(s, steering_look_empty);
+	return lacks_space(s, &unfit) ? steering_await(s, steering_look_fitting) : CLI_OK;
+}
+
+static const char *outcome_for_machine(const struct steering *s)
+{
+	if (s->waits)
+		return "hold nothing any more: switch it off";
+	if (s->request.op == KV_STEER_RESUME)
+		return "are active";
+	if (s->request.op == KV_STEER_FORGET)
+		return "are forgotten";
+	return "give their replicas away; --wait shows the progress";
+}
+
+/* All nodes begin before the first wait, because a node's replicas would move to its siblings. */
+static int change_machine(struct steering *s)
+{
+	const char *name = s->ctx;
+	uint32_t ids[NODES_MAX], count = 0;
+	int rc = steering_find_machine(s->census, name, NODES_MAX, ids, &count);
+	json_t *nodes;
+
+	if (rc == CLI_OK && s->request.op == KV_STEER_DRAIN)
+		rc = steering_check_other_machines(s->census, ids[0],
+						   "drain the nodes by their ids");
+	for (uint32_t i = 0; rc == CLI_OK && i < count; i++) {
+		s->request.node = ids[i];
+		rc = check_kept_copy(s);
+		rc = rc == CLI_OK ? steering_ask(s) : rc;
+		if (rc != CLI_OK && i > 0)
+			cli_error(0, "the nodes before node %u have changed: see `paxfs nodes`",
+				  ids[i]);
+	}
+	for (uint32_t i = 0; rc == CLI_OK && i < count; i++) {
+		s->request.node = ids[i];
+		rc = await_change(s);
+	}
+	if (rc != CLI_OK)
+		return rc;
+	nodes = json_array();
+	for (uint32_t i = 0; i < count; i++)
+		json_array_append_new(
+			nodes, node_json(s->census, kv_roster_node(&s->census->roster, ids[i])));
+	return steering_tell(s, json_pack("{s:o}", "nodes", nodes), "the nodes of %s %s", name,
+			     outcome_for_machine(s));
+}
+
 static int change(struct steering *s)
 {
 	uint32_t id = s->request.node;
@@ -192,10 +246,8 @@ static int change(struct steering *s)
 
 	if (rc == CLI_OK)
 		rc = steering_ask(s);
-	if (rc == CLI_OK && s->waits)
-		rc = steering_await(s, steering_look_empty);
-	else if (rc == CLI_OK && lacks_space(s, &unfit))
-		rc = steering_await(s, steering_look_fitting);
+	if (rc == CLI_OK)
+		rc = await_change(s);
 	if (rc != CLI_OK && !(s->unfit && s->options.json && lacks_space(s, &unfit)))
 		return rc;
 	node = node_json(s->census, kv_roster_node(&s->census->roster, id));
@@ -231,11 +283,15 @@ static int words(struct steering *s, int count, char **word)
 	}
 	if (count > 0 && !s->changes)
 		return cli_unexpected("nodes", word[0]);
-	if (s->changes && (count != 2 || !steering_parse_ids(word[1], 1, &s->request.node, &ids)))
-		return cli_usage("nodes", "give the id of one node: paxfs nodes %s 3", word[0]);
+	if (s->changes && count == 2 && steering_is_machine(word[1]))
+		s->ctx = word[1];
+	else if (s->changes &&
+		 (count != 2 || !steering_parse_ids(word[1], 1, &s->request.node, &ids)))
+		return cli_usage("nodes", "give the id of one node, or a machine: paxfs nodes %s 3",
+				 word[0]);
 	if (s->waits && s->request.op != KV_STEER_DRAIN && s->request.op != KV_STEER_REPLACE)
 		return cli_usage("nodes", "--wait works only with `drain` and `replace`");
-	s->run = s->changes ? change : list;
+	s->run = s->ctx ? change_machine : s->changes ? change : list;
 	return STEERING_GO_ON;
 }
 

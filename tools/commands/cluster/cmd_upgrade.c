@@ -12,7 +12,7 @@
 #define LOOK_NS (3 * NS_PER_S) /* for the file system's version */
 
 static const char help[] =
-	"usage: paxfs upgrade [--check | --finish] [--without ID]\n\n"
+	"usage: paxfs upgrade [--check | --finish] [--without ID|MACHINE]\n\n"
 	"Shows which version each node and mount runs, and what holds the next level\n"
 	"back. Restart the nodes with the new program one by one. Until --finish they may\n"
 	"go back to the last release. Only admins see the mounts.\n\n"
@@ -251,27 +251,45 @@ static int run(struct steering *s)
 
 static int take_without(const char *command, const char *value, void *to)
 {
-	struct kv_steer *q = to;
+	struct steering *s = to;
+	struct kv_steer *q = &s->request;
+	const char **machine = s->ctx;
 
-	if (!steering_parse_ids(value, KV_WITHOUT_MAX, q->without, &q->without_count))
+	if (!*machine && steering_is_machine(value))
+		*machine = value;
+	else if (!steering_parse_ids(value, KV_WITHOUT_MAX, q->without, &q->without_count))
 		return cli_bad_list(command, "--without", value, "node ids");
 	return CLI_OK;
 }
 
+static int run_without_machine(struct steering *s)
+{
+	const char *const *machine = s->ctx;
+	struct kv_steer *q = &s->request;
+
+	if (*machine && steering_find_machine(s->census, *machine, KV_WITHOUT_MAX, q->without,
+					      &q->without_count) != CLI_OK)
+		return CLI_FAILED;
+	return run(s);
+}
+
 int cmd_upgrade(int argc, char **argv)
 {
-	struct steering s = {.run = run, .request = {.op = KV_STEER_FINISH}};
+	const char *machine = NULL;
+	struct steering s = {
+		.run = run_without_machine, .request = {.op = KV_STEER_FINISH}, .ctx = &machine};
 	bool file_system = false;
 	const struct cli_option options[] = {
-		{"--check", "exit with status 1 if a node holds the next level back", .set = &s.looks},
+		{"--check", "exit with status 1 if a node holds the next level back",
+		 .set = &s.looks},
 		{"--finish",
 		 "put the new level in force. Then the store has all\n"
 		 "features, and older programs refuse its directories",
 		 .set = &s.changes},
 		{"--file-system", "another name for --finish; --check overrides it",
 		 .set = &file_system},
-		{"--without ID", "skip this dead node; or several: 2,5", .take = take_without,
-		 .to = &s.request},
+		{"--without ID", "skip this dead node; several: 2,5; all of a machine: 10.0.0.2",
+		 .take = take_without, .to = &s},
 		{0}};
 	struct cli_line l = {help, options, .client = &s.options, .words_max = INT_MAX};
 

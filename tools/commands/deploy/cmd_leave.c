@@ -22,7 +22,7 @@
 #include "tools/commands/deploy/service.h"
 
 static const char help[] =
-	"usage: paxfs leave [--data DIR] [--delete-data] [--force]\n\n"
+	"usage: paxfs leave [--data DIR | --all] [--delete-data] [--force]\n\n"
 	"Takes a node of `paxfs setup` or `paxfs join` out of its store: moves its\n"
 	"replicas to other nodes, makes the store forget it, and removes its service.\n"
 	"Run it as root on that machine. A second run completes an interrupted one.\n\n";
@@ -30,6 +30,8 @@ static const char help[] =
 struct leave {
 	const char *dir; /* as typed */
 	bool deletes, forced;
+	bool only_begins; /* the drain, with --all */
+	json_t *results;  /* with --all: one for each node */
 	struct steering steering;
 	struct node_service service; /* number 0: only the directory remains */
 	struct node_data data;
@@ -116,14 +118,22 @@ static int drain(struct leave *l)
 	if (!serves && steering_has_kept_copy(s->census, id, &kept)) /* a drain would wait for it */
 		return cli_error(CLI_FAILED, "%s: run `systemctl start %s`, and see `paxfs health`",
 				 kept.text, l->service.unit);
+	if (l->only_begins && n && !l->forced &&
+	    steering_check_other_machines(s->census, id,
+					  "let the nodes leave one by one, with --data") != CLI_OK)
+		return CLI_FAILED;
 	s->request =
 		(struct kv_steer){.op = serves ? KV_STEER_DRAIN : KV_STEER_REPLACE, .node = id};
 	rc = steering_ask(s);
 	if (rc != CLI_OK)
 		return rc;
 	l->drains = true;
-	fprintf(stderr, "draining node %u; an admin cancels that with `paxfs nodes resume %u`\n",
-		id, id);
+	if (l->only_begins || !l->results)
+		fprintf(stderr,
+			"draining node %u; an admin cancels that with `paxfs nodes resume %u`\n",
+			id, id);
+	if (l->only_begins)
+		return CLI_OK;
 	rc = steering_await(s, steering_look_empty);
 	return rc == CLI_OK ? forget(l) : rc;
 }
@@ -170,7 +180,7 @@ static int leave_store(struct leave *l)
 	l->forgotten = rc == CLI_OK;
 	if (interrupt_came())
 		return CLI_FAILED;
-	if (l->forgotten || l->drains)
+	if (l->forgotten || l->drains || l->only_begins)
 		return rc;
 	if (l->harm.text[0])
 		cli_error(0, "%s", l->harm.text);
@@ -357,14 +367,56 @@ static int run(struct leave *l)
 		return rc;
 	result = json_pack("{s:s, s:b}", "unit", l->service.unit, "deleted", l->deletes);
 	json_put_text(result, "data", l->service.dir);
-	return json_print(result, JSON_COMPACT);
+	return l->results ? json_array_append_new(l->results, result)
+			  : json_print(result, JSON_COMPACT);
+}
+
+static int run_and_release(struct leave *l)
+{
+	int rc = CLI_OK;
+
+	if (!l->only_begins)
+		rc = run(l);
+	else if (!file_exists(l->service.dir, DATADIR_LEFT) && leave_store(l) != CLI_OK)
+		rc = l->forced && !interrupt_came() ? CLI_OK : CLI_FAILED;
+	node_data_release(&l->data);
+	keyring_close(l->keys);
+	return rc;
+}
+
+/* All drains begin before the first wait, because a node's replicas would move to its siblings. */
+static int run_all(const struct leave *options)
+{
+	json_t *results = json_array();
+	int rc = service_check("paxfs-node@.service");
+	struct node_service n = {0};
+
+	if (rc == CLI_OK && !node_service_next(&n))
+		rc = node_service_choose("leave", NULL, &n);
+	for (unsigned round = 0; round < 2; round++) {
+		for (n.number = 0; rc == CLI_OK && node_service_next(&n);) {
+			struct leave l = *options;
+
+			l.dir = n.dir;
+			l.service = n;
+			l.only_begins = round == 0;
+			l.results = results;
+			rc = run_and_release(&l);
+		}
+	}
+	if (rc == CLI_OK && options->steering.options.json)
+		rc = json_print(json_pack("{s:O}", "nodes", results), JSON_COMPACT);
+	json_decref(results);
+	return rc;
 }
 
 int cmd_leave(int argc, char **argv)
 {
 	struct leave l = {.steering.options.timeout_ns = 30 * NS_PER_S};
 	struct cli_client_options *o = &l.steering.options;
+	bool all = false;
 	const struct cli_option options[] = {
+		{"--all", "take all nodes of this machine out together", .set = &all},
 		{"-d, --data DIR", "the node's data directory, if this machine has several",
 		 .text = &l.dir, .offers = "@dirs"},
 		{"--delete-data", "also delete the node's files there, and in its --blocks",
@@ -374,15 +426,16 @@ int cmd_leave(int argc, char **argv)
 		 "drain, even if groups lose their majority; with\n"
 		 "--delete-data, also delete a copy that differs",
 		 .set = &l.forced},
-		{CLI_TIMEOUT("give up if the store is silent so long (default 30s)", &o->timeout_ns),
+		{CLI_TIMEOUT("give up if the store is silent so long (default 30s)",
+			     &o->timeout_ns),
 		 .set = &o->timeout_given},
 		{CLI_OUTPUT("", &o->json)},
 		{0}};
 	struct cli_line line = {help, options, .words_max = 0};
 
-	if (cli_parse(&line, argc, argv))
-		line.status = run(&l);
-	node_data_release(&l.data);
-	keyring_close(l.keys);
-	return line.status;
+	if (!cli_parse(&line, argc, argv))
+		return line.status;
+	if (all && l.dir)
+		return cli_usage("leave", "give either --all or --data");
+	return all ? run_all(&l) : run_and_release(&l);
 }

@@ -23,6 +23,7 @@
 #include "base/file.h"
 #include "base/logger.h"
 #include "base/mem.h"
+#include "base/u64.h"
 #include "kv/datadir/block_dir.h"
 #include "kv/site.h"
 #include "net/net.h"
@@ -33,16 +34,18 @@
 #include "tools/commands/deploy/node_data.h"
 #include "tools/cli/node_service.h"
 #include "tools/commands/deploy/service.h"
+#include "tools/commands/deploy/siblings.h"
 
 #define LOOK_MS 50
 
 static const char help_setup[] =
-	"usage: paxfs setup [--data DIR] [--blocks DIR] [--listen ADDRESS] [--standby]\n\n"
+	"usage: paxfs setup [--data DIR] [--blocks DIR] [--listen ADDRESS] [--nodes N]\n"
+	"                   [--standby]\n\n"
 	"Starts the first node of a closed store as a service, and makes root its admin.\n"
 	"Prints tokens for two more nodes and a mount. A second run completes an\n"
 	"interrupted one, and replaces the tokens that are still unused.\n\n";
 static const char help_join[] =
-	"usage: paxfs join [--data DIR] [--blocks DIR] [--listen ADDRESS]\n"
+	"usage: paxfs join [--data DIR] [--blocks DIR] [--listen ADDRESS] [--nodes N]\n"
 	"                  [--token-file FILE]\n\n"
 	"Adds a node to a store, as a service. It needs a token from `paxfs setup` or\n"
 	"`paxfs access grant node`. A second run completes an interrupted one.\n\n";
@@ -62,6 +65,8 @@ struct setup {
 	uid_t uid;
 	gid_t gid;
 	struct taken_dir data_dir, blocks_dir;
+	uint64_t nodes; /* of this machine */
+	unsigned index; /* of this one among them */
 	bool standby;
 	bool node_failed; /* in its first run, and by itself */
 };
@@ -129,7 +134,8 @@ static int keep_service(struct setup *s, const struct node_service *old)
 /* Only a join with --data may take any port: a second run finds its service by the directory. */
 static int choose_service(struct setup *s)
 {
-	bool searches = s->token_file && s->data && node_service_port(s->node.address) == 0;
+	bool searches = s->token_file && s->data &&
+			(s->index > 0 || node_service_port(s->node.address) == 0);
 	unsigned port = first_port(s);
 	struct node_service other;
 
@@ -180,6 +186,27 @@ static int choose_directory(const struct setup *s, const char *option, const cha
 	return strcmp(path, out) == 0 ? CLI_OK : data_disks_mount(out);
 }
 
+/* Several nodes get the subdirectories 1, 2, and so on. */
+static int choose_subdirectory(const struct setup *s, const char *option, const char *path,
+			       char out[PATH_MAX])
+{
+	int rc = choose_directory(s, option, path, out);
+	char *own;
+
+	if (rc != CLI_OK || s->nodes == 1)
+		return rc;
+	if (datadir_state(out) != DATADIR_IS_EMPTY ||
+	    node_service_of_dir(out, &(struct node_service){0}))
+		return cli_error(CLI_FAILED,
+				 "%s has a node: leave out --nodes, or give another directory",
+				 out);
+	(void)mkdir(out, 0755);
+	own = mem_must_printf("%s/%u", out, s->index + 1);
+	rc = choose_directory(s, option, own, out);
+	mem_free(own);
+	return rc;
+}
+
 static int choose_directories(struct setup *s)
 {
 	char usual[sizeof(NODE_SERVICE_STATE) + 16];
@@ -187,10 +214,11 @@ static int choose_directories(struct setup *s)
 	int rc;
 
 	snprintf(usual, sizeof(usual), NODE_SERVICE_STATE "/%u", first_port(s));
-	rc = choose_directory(s, "--data", s->data ? s->data : usual, n->dir);
+	rc = s->data ? choose_subdirectory(s, "--data", s->data, n->dir)
+		     : choose_directory(s, "--data", usual, n->dir);
 	if (rc != CLI_OK || !s->blocks)
 		return rc;
-	rc = choose_directory(s, "--blocks", s->blocks, n->blocks);
+	rc = choose_subdirectory(s, "--blocks", s->blocks, n->blocks);
 	if (rc == CLI_OK &&
 	    (node_data_is_within(n->blocks, n->dir) || node_data_is_within(n->dir, n->blocks)))
 		return cli_usage(s->command, "--data and --blocks must not contain each other");
@@ -403,7 +431,9 @@ static int create(struct cli_session *session, void *ctx)
 	uint64_t timeout_ns = session->options->timeout_ns;
 	struct cluster_create c = {
 		.endpoints = session->endpoints,
-		.options = {.groups = CLUSTER_GROUPS_DEFAULT,
+		.options = {.groups = (uint32_t)u64_max(CLUSTER_GROUPS_DEFAULT,
+							3 * s->nodes *
+								SIBLINGS_GROUPS), /* 3 machines */
 			    .replicas = 1, /* grows to three with the nodes */
 			    .standby = s->standby,
 			    .timeout_ns = timeout_ns ? timeout_ns : 3600 * NS_PER_S}};
@@ -604,6 +634,55 @@ static int confirm_standby(struct cli_session *session, void *ctx)
 	return CLI_OK;
 }
 
+static json_t *describe(json_t *o, const struct node_service *n)
+{
+	json_put_text(o, "unit", n->unit);
+	json_put_text(o, "address", n->address);
+	json_put_text(o, "data", n->dir);
+	if (n->blocks[0])
+		json_put_text(o, "blocks", n->blocks);
+	return o;
+}
+
+static int add_sibling(const struct setup *first, unsigned index, json_t *nodes)
+{
+	struct setup s = {.command = first->command,
+			  .data = first->data,
+			  .blocks = first->blocks,
+			  .label = first->label,
+			  .token_file = "",
+			  .access.options = first->access.options,
+			  .data_dir.fd = -1,
+			  .blocks_dir.fd = -1,
+			  .nodes = first->nodes,
+			  .index = index};
+	int rc;
+
+	memcpy(s.node.address, first->node.address, sizeof(s.node.address));
+	node_service_set_port(s.node.address, first->node.number + index);
+	rc = choose_directories(&s);
+	if (rc == CLI_OK)
+		rc = choose_service(&s);
+	if (rc == CLI_OK)
+		rc = siblings_token(&first->node, &s.access.options, !is_member(&s), &s.token);
+	if (rc == CLI_OK)
+		rc = install(&s);
+	json_array_append_new(nodes, describe(json_object(), &s.node));
+	kv_token_release(&s.token);
+	return rc;
+}
+
+static int add_siblings(const struct setup *first)
+{
+	json_t *nodes = json_pack("[o]", describe(json_object(), &first->node));
+	int rc = CLI_OK;
+
+	json_object_set_new(first->access.result, "nodes", nodes);
+	for (unsigned i = 1; rc == CLI_OK && i < first->nodes; i++)
+		rc = add_sibling(first, i, nodes);
+	return rc == CLI_OK ? siblings_add_groups(&first->node, &first->access.options) : rc;
+}
+
 static int run(struct setup *s)
 {
 	int rc = service_check("paxfs-node@.service");
@@ -626,13 +705,12 @@ static int run(struct setup *s)
 		rc = install(s);
 	if (rc == CLI_OK && s->standby)
 		rc = cli_run(&s->access.options, CLI_ADMIN, confirm_standby, NULL);
+	if (rc == CLI_OK && s->nodes > 1)
+		rc = add_siblings(s);
 	if (rc != CLI_OK)
 		return rc;
-	json_put_text(s->access.result, "unit", s->node.unit);
-	json_put_text(s->access.result, "address", s->node.address);
-	json_put_text(s->access.result, "data", s->node.dir);
-	if (s->node.blocks[0])
-		json_put_text(s->access.result, "blocks", s->node.blocks);
+	siblings_suggest();
+	(void)describe(s->access.result, &s->node);
 	rc = s->token_file ? CLI_OK : access_as_admin(&s->access, offer_all);
 	if (rc == CLI_OK && s->access.options.json)
 		rc = json_print(json_incref(s->access.result), JSON_COMPACT);
@@ -644,6 +722,7 @@ int cmd_setup(int argc, char **argv)
 	struct setup s = {.command = argv[0],
 			  .data_dir.fd = -1,
 			  .blocks_dir.fd = -1,
+			  .nodes = 1,
 			  .token_file = strcmp(argv[0], "join") == 0 ? "-" : NULL,
 			  .access.options.timeout_ns = 30 * NS_PER_S};
 	struct cli_client_options *o = &s.access.options;
@@ -660,6 +739,10 @@ int cmd_setup(int argc, char **argv)
 		 "HOST or HOST:PORT (default: this machine's address,\n"
 		 "port " ADDRESS_DEFAULT_PORT "; `join --data` takes the next free one)",
 		 .text = &s.listen},
+		{"--nodes N",
+		 "run N nodes, for a machine with many cores. They take\n"
+		 "the next ports, and the subdirectories 1 to N",
+		 .u64 = &s.nodes, .rule = {.min = 1, .max = SIBLINGS_MAX}},
 		{"--standby", "make a standby without files, for `paxfs mirror follow`",
 		 .set = &s.standby, .commands = "setup"},
 		{"--label KEY=VALUE", "copies avoid nodes with the same label, like rack=a",

@@ -21,25 +21,6 @@
 
 /* ---- the store ---- */
 
-static int grant(struct cli_session *session, const struct census *c, char token[KV_TOKEN_SIZE])
-{
-	struct kv_access_request q = {.op = KV_ACCESS_GRANT};
-	struct net_secret *secret = net_secret_random();
-	struct kv_pass pass = {.role = KV_ROLE_NODE, .token = net_secret_public(secret)};
-	char *addresses = census_addresses(c);
-	int rc;
-
-	(void)snprintf(pass.name, sizeof(pass.name), "successor-%08x",
-		       (unsigned)env_random(loop_env(session->loop)));
-	admin_add_pass(&q.with, &pass);
-	rc = passes_change(session, addresses, &q, NULL);
-	passes_token(session, &c->roster, secret, token);
-	kv_access_release(&q.with);
-	net_secret_free(secret);
-	mem_free(addresses);
-	return rc;
-}
-
 /* The node may have led a group until a moment ago. */
 static int look_for_leaders(struct steering *s, struct msg *text)
 {
@@ -63,7 +44,7 @@ static int ask_store(struct steering *s)
 	if (rc == CLI_OK && !census_has(s->census, KV_FEATURE_ROSTER))
 		rc = cli_error(CLI_FAILED, "%s", err_text(ERR_LEVEL));
 	if (rc == CLI_OK && s->census->roster.access.door == KV_DOOR_CLOSED)
-		rc = grant(s->session, s->census, token);
+		rc = steering_offer_node(s, "successor", token);
 	if (rc == CLI_OK)
 		passes_endpoints(s->session, &s->census->roster, join);
 	if (rc == CLI_OK && datadir_replace_begin(s->ctx, join, token, &m) != 0)

@@ -61,15 +61,26 @@ static bool may_hide(const struct fs *fs, const struct lock_list *locks)
 	return true;
 }
 
+/* Nobody would ring the bell of a waiter in memory. */
+static bool has_listener(const struct lock_node *n)
+{
+	const struct lock_call *c;
+
+	LIST_FOREACH(c, &n->queued, link)
+		if (c->listens)
+			return true;
+	return false;
+}
+
 /* Processes that take turns at a lock never leave its record empty. */
-static bool wants_delegation(const struct lock_call *c)
+static bool wants_delegation(const struct lock_call *c, const struct lock_table *t)
 {
 	const struct fs *fs = c->fs;
 
 	return fs->o.keep_locks && fs->b.watch && !fs->closing && c->granted && !c->n->unsure &&
 	       fs->locks->delegations < FS_LOCK_DELEGATIONS && is_cool(fs, c->n->ino) &&
 	       (lock_table_empty(&c->n->table) ||
-		(c->queued && !(c->n->table.flags & LOCK_HOME_DIED)));
+		(c->queued && !(t->flags & LOCK_HOME_DIED) && !has_listener(c->n)));
 }
 
 bool lock__delegate(struct lock_call *c, struct lock_table *t, struct lock_table *mine)
@@ -77,7 +88,7 @@ bool lock__delegate(struct lock_call *c, struct lock_table *t, struct lock_table
 	struct lock_list none = mine->waiters;
 
 	CHECK(none.count == 0);
-	if (!(c->renews || wants_delegation(c)) || !fits_in_memory(t) ||
+	if (!(c->renews || wants_delegation(c, t)) || !fits_in_memory(t) ||
 	    !may_hide(c->fs, &t->held) || !may_hide(c->fs, &t->waiters) ||
 	    add_delegation(c->fs, t) != 0)
 		return false;

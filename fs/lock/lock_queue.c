@@ -203,6 +203,7 @@ int lock__wait(struct lock_call *c, enum lock_way way, uint64_t version, uint64_
 	int err = 0;
 
 	c->wait->waiting = true;
+	c->listens = way == LOCK_LISTENS;
 	trace_enter(&span, place_of(c));
 	if (!c->fs->b.watch)
 		err = fiber_sleep(FS_LOCK_POLL_NS);
@@ -211,6 +212,6 @@ int lock__wait(struct lock_call *c, enum lock_way way, uint64_t version, uint64_
 	while (way == LOCK_SLEEPS && !c->due && !err)
 		err = fiber_cond_wait(&c->news, until_ns);
 	trace_leave(&span);
-	c->wait->waiting = false;
+	c->wait->waiting = c->listens = false;
 	return err;
 }

@@ -321,6 +321,23 @@ FSC_CASE(a_busy_queue_returns_to_memory)
 	}
 }
 
+/* Waiters for different ranges are no twins, so far ones listen for their bells. */
+FSC_CASE(a_queue_with_listeners_loses_no_time)
+{
+	struct queue *q;
+
+	keeping = m->fs->o.keep_locks = true;
+	q = queue_up(m, FS_LOCK_POSIX, 0, 0);
+	for (; q->count < 8; q->count++) {
+		start(&q->w[q->count], m, q->f, posix(2 + q->count, EX, 0, q->count));
+		pass(MOMENT_NS);
+	}
+	pass(FS_LOCK_COOL_NS - NS_PER_S / 10);
+	hand_to(q, 0, MOMENT_NS);
+	pass(NS_PER_S / 2);
+	drain(q, 1);
+}
+
 FSC_CASE(too_many_waiters_for_memory_keep_their_order)
 {
 	struct queue *q;
@@ -368,6 +385,7 @@ static const struct check_test tests[] = {
 	CHECK_TEST(another_mount_joins_the_end_of_a_queue_in_memory),
 	CHECK_TEST(a_long_wait_reaches_the_record),
 	CHECK_TEST(a_busy_queue_returns_to_memory),
+	CHECK_TEST(a_queue_with_listeners_loses_no_time),
 	CHECK_TEST(too_many_waiters_for_memory_keep_their_order),
 	CHECK_TEST(a_full_store_takes_the_waiters_one_by_one),
 	CHECK_TEST(a_lost_session_wakes_the_waiters_in_memory),

@@ -350,7 +350,8 @@ int mount__pages_answer(fuse_req_t req, struct fs_attr *a, uint64_t changes, enu
  * mapping is lost with them. Before Linux 6.6, programs cannot map a direct descriptor.
  *
  * In a view, the kernel knows the end. A reader there may be in a call that the mount has not heard
- * of, so a write must leave it its last page. */
+ * of, so a write must leave it its last page.
+ * The mmap of a direct descriptor could deadlock with a parallel write (../APPENDS.md). */
 static bool is_direct(const struct mount_pages *p, int flags)
 {
 	bool only_writes = (flags & O_ACCMODE) == O_WRONLY;
@@ -358,7 +359,8 @@ static bool is_direct(const struct mount_pages *p, int flags)
 	if (mount__pages_in_view(p) ? only_writes && (p->readers == 0 || p->mappers > 0)
 				    : only_writes || flags & O_APPEND)
 		return true;
-	return p->mount->features.direct_mmap && flags & O_DIRECT;
+	return p->mount->features.direct_mmap && flags & O_DIRECT &&
+	       (only_writes || !p->writes_in_parallel);
 }
 
 static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e, struct fs *fs,
@@ -375,6 +377,7 @@ static struct mount_pages *pages_new(struct mount *mt, struct mount_inode *e, st
 	p->progress.newest_first = true;
 	TAILQ_INIT(&p->transfers);
 	TAILQ_INIT(&p->unseen);
+	TAILQ_INIT(&p->split_waiters);
 	TAILQ_INIT(&p->answers);
 	LIST_INSERT_HEAD(&mt->pages.all, p, link);
 	if (!e->filled)
@@ -434,6 +437,7 @@ void mount__pages_open(fuse_req_t req, const struct fs_attr *a, uint64_t changes
 		e->pages = pages_new(mt, e, mount__fs(req), a);
 	e->pages->opens++;
 	fi->direct_io = is_direct(e->pages, fi->flags);
+	e->pages->maps_directly |= fi->direct_io && (fi->flags & O_ACCMODE) != O_WRONLY;
 	/* With strictatime, each open has to read anew, unless the pages may be mapped. */
 	fi->keep_cache = !strictatime || e->pages->mappers > 0;
 	if (strictatime && fi->keep_cache && !fi->direct_io && !(fi->flags & O_NOATIME))
@@ -522,7 +526,10 @@ void mount__pages_reopen(struct mount *mt, fs_ino ino, int flags)
 	count_mappers(e->pages, reads && (flags & O_ACCMODE) != O_RDONLY);
 	if (e->pages->mappers > 0) /* the saved state does not tell */
 		mount__pages_wrote_back(e->pages, e->size_max);
-	e->pages->reads_pages |= !is_direct(e->pages, flags);
+	e->pages->reads_pages |= reads && !(flags & O_APPEND); /* it does not tell these either */
+	e->pages->maps_directly |= reads && flags & (O_APPEND | O_DIRECT);
+	e->pages->writes_in_parallel |=
+		!reads && !(flags & O_APPEND) && mt->features.parallel_writes;
 }
 
 void mount__pages_inherit(struct mount *mt, fs_ino ino, int flags)

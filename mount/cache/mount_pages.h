@@ -37,6 +37,8 @@ struct mount_pages {
 	LIST_ENTRY(mount_pages) link;
 	uint32_t opens, readers, mappers; /* all; for reading; for reading and writing */
 	bool reads_pages;		  /* one of them was not direct */
+	bool maps_directly;		  /* one of them was direct, and for reading */
+	bool writes_in_parallel;	  /* one of them had FOPEN_PARALLEL_DIRECT_WRITES */
 	bool contended;			  /* in a view: a reader and a writer have met */
 	bool atime_due;			  /* -o strictatime: an open has kept the pages */
 	bool lost_privileges;		  /* set-id bits or capabilities; until the next write */
@@ -113,7 +115,9 @@ struct mount_pages {
 		pid_t thread;	 /* 0: there is none */
 		uint64_t serial; /* the thread's finished writes */
 		struct mount_range range;
+		uint64_t idle_end_ns; /* it ends then, unless a write runs meanwhile */
 	} split;
+	TAILQ_HEAD(, mount_split_waiter) split_waiters;
 
 	/* mount_keep.c */
 	enum { WATCH_NONE, WATCH_YOUNG, WATCH_STARTING, WATCH_ON } watch;

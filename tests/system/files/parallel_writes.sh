@@ -3,7 +3,7 @@
 # shellcheck source=tests/system/lib/lib.sh
 . "$(dirname "$0")/../lib/lib.sh"
 
-overlap() { timeout 600 "$PROG/overlap" "$1" "$MNT/$1"; }
+overlap() { timeout -s KILL 300 "$PROG/overlap" "$1" "$MNT/$1"; }
 log_entries() {
 	"$PAXFS" status -e "$(store_endpoints)" -o json | jq '[.nodes[].groups[] | select(.role == "leader") | .commit] | add'
 }
@@ -21,6 +21,7 @@ test_start() { store_up 3 2; }
 test_plain_writes_share_entries() { shares_entries pages; }
 test_direct_writes_share_entries() { shares_entries direct; }
 test_a_mapping_under_a_lock_sees_them() { overlap mapped; }
+test_mmap_during_a_write_does_not_hang() { overlap map_direct; }
 test_split_calls_do_not_mix() { overlap split; }
 test_a_call_that_ends_early_holds_up_nobody() { overlap ends_early; }
 test_fsck_is_clean() { "$PAXFS" fsck -e "$(store_endpoints)"; }

@@ -1,6 +1,7 @@
 /* overlap CASE FILE: threads write into one file at the same time. Each case also passes on ext4.
  */
 #include <err.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -159,6 +160,47 @@ static void ends_early(void)
 	MUST(byte_of(0, PAGE) == 2);
 }
 
+/* ---- mmap during a write whose buffer is not in memory yet ---- */
+
+static int mapped_fd;
+
+static void *write_untouched(void *)
+{
+	constexpr long size = 4 * LARGE;
+	void *zeros = mmap(nullptr, size, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+
+	MUST(zeros != MAP_FAILED && pwrite(fd, zeros, size, 0) == size);
+	finished++;
+	return nullptr;
+}
+
+static void map_when_written(void)
+{
+	alignas(PAGE) static unsigned char first[PAGE];
+
+	MUST(pread(mapped_fd, first, PAGE, 0) == PAGE);
+	if (first[0] == 0)
+		MUST(munmap(mmap(nullptr, PAGE, PROT_READ, MAP_SHARED, mapped_fd, 0), PAGE) == 0);
+}
+
+static void map_during_write(int flags, int first_flags, int later_flags)
+{
+	MUST(unlink(path) == 0 || errno == ENOENT);
+	mapped_fd = first_flags ? open(path, first_flags | O_CREAT, 0600) : -1;
+	create(flags, 4 * LARGE);
+	if (!first_flags)
+		mapped_fd = later_flags ? open(path, later_flags) : fd;
+	fill(1, 0, PAGE);
+	run_threads(1, write_untouched, map_when_written);
+}
+
+static void map_direct(void)
+{
+	map_during_write(O_RDWR | O_DIRECT, 0, 0);
+	map_during_write(O_WRONLY, O_RDONLY | O_DIRECT, 0);
+	map_during_write(O_WRONLY, 0, O_RDONLY | O_DIRECT);
+}
+
 int main(int argc, char **argv)
 {
 	const char *name = argc == 3 ? argv[1] : "";
@@ -167,14 +209,16 @@ int main(int argc, char **argv)
 	if (strcmp(name, "pages") == 0)
 		write_pages(O_WRONLY, nullptr);
 	else if (strcmp(name, "direct") == 0)
-		write_pages(O_RDWR | O_DIRECT, nullptr);
+		write_pages(O_WRONLY | O_DIRECT, nullptr);
 	else if (strcmp(name, "mapped") == 0)
 		write_pages(O_WRONLY, store_under_a_lock);
+	else if (strcmp(name, "map_direct") == 0)
+		map_direct();
 	else if (strcmp(name, "split") == 0)
 		split();
 	else if (strcmp(name, "ends_early") == 0)
 		ends_early();
 	else
-		errx(2, "usage: overlap pages|direct|mapped|split|ends_early FILE");
+		errx(2, "usage: overlap pages|direct|mapped|map_direct|split|ends_early FILE");
 	return 0;
 }

@@ -282,22 +282,43 @@ int steering_look_empty(struct steering *s, struct msg *text)
 	return STEERING_GO_ON;
 }
 
-int steering_offer_node(struct steering *s, const char *kind, char token[KV_TOKEN_SIZE])
+static int change_pass(struct steering *s, struct kv_access_request q, const struct kv_pass *pass)
 {
-	struct kv_access_request q = {.op = KV_ACCESS_GRANT};
-	struct net_secret *secret = net_secret_random();
-	struct kv_pass pass = {.role = KV_ROLE_NODE, .token = net_secret_public(secret)};
 	char *addresses = census_addresses(s->census);
 	int rc;
 
-	(void)snprintf(pass.name, sizeof(pass.name), "%s-%08x", kind,
-		       (unsigned)env_random(loop_env(s->session->loop)));
-	admin_add_pass(&q.with, &pass);
+	admin_add_pass(&q.with, pass);
 	rc = passes_change(s->session, addresses, &q, NULL);
-	passes_token(s->session, &s->census->roster, secret, token);
 	kv_access_release(&q.with);
-	net_secret_free(secret);
 	mem_free(addresses);
+	return rc;
+}
+
+int steering_offer_node(struct steering *s, const char *name, char token[KV_TOKEN_SIZE])
+{
+	struct net_secret *secret = net_secret_random();
+	struct kv_pass pass = {.role = KV_ROLE_NODE, .token = net_secret_public(secret)};
+	int rc;
+
+	(void)snprintf(pass.name, sizeof(pass.name), "%.*s-%08x", STEERING_NAME_MAX, name,
+		       (unsigned)env_random(loop_env(s->session->loop)));
+	rc = change_pass(s, (struct kv_access_request){.op = KV_ACCESS_GRANT}, &pass);
+	passes_token(s->session, &s->census->roster, secret, token);
+	net_secret_free(secret);
+	return rc;
+}
+
+int steering_revoke_offers(struct steering *s, const char *name)
+{
+	const struct kv_access *a = &s->census->roster.access;
+	size_t len = strnlen(name, STEERING_NAME_MAX);
+	int rc = CLI_OK;
+
+	for (const struct kv_pass *p = a->passes; rc == CLI_OK && p < a->passes + a->pass_count;
+	     p++)
+		if (p->state == KV_PASS_OFFERED && strncmp(p->name, name, len) == 0 &&
+		    p->name[len] == '-')
+			rc = change_pass(s, (struct kv_access_request){.op = KV_ACCESS_REVOKE}, p);
 	return rc;
 }
 
@@ -340,7 +361,7 @@ int steering_check_other_machines(const struct census *c, uint32_t node, const c
 
 	for (uint32_t i = 0; i < r->node_count && others < r->replicas; i++) {
 		struct slice machine = kv_survey_machine(&c->survey, &r->nodes[i]);
-		bool is_new = r->nodes[i].state == KV_NODE_ACTIVE;
+		bool is_new = r->nodes[i].state == KV_NODE_ACTIVE && c->survey.of[r->nodes[i].id];
 
 		for (uint32_t k = 0; k <= others; k++)
 			is_new = is_new && !slice_eq(seen[k], machine);

@@ -45,8 +45,10 @@ int steering_confirm(const struct steering *s, const char *deed);
 int steering_call(const struct steering *s, uint32_t node, uint8_t type, struct slice body,
 		  uint64_t wait_ns);
 int steering_ask(struct steering *s); /* until the roster has s->request */
-/* Grants a new node's token, whose name begins with @kind. The caller wipes @token. */
-int steering_offer_node(struct steering *s, const char *kind, char token[KV_TOKEN_SIZE]);
+#define STEERING_NAME_MAX ((int)KV_ACCESS_NAME_SIZE - 10)
+/* Grants a new node's token, under @name with a random suffix. The caller wipes @token. */
+int steering_offer_node(struct steering *s, const char *name, char token[KV_TOKEN_SIZE]);
+int steering_revoke_offers(struct steering *s, const char *name); /* those that nobody has used */
 bool steering_is_machine(const char *word); /* it is a name, and no attempt at a list of ids */
 /* Appends the nodes of a machine, as `paxfs nodes -o json` names it, to @ids. Fails if there are
  * none. */

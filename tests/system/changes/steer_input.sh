@@ -13,7 +13,7 @@ test_usage() {
 	exits 2 'must be 1, 3 or 5' px balance --replicas 2
 	exits 2 'only one of' px balance --on --off
 	exits 2 'either --check or --finish' px upgrade --check --finish
-	exits 2 'must be a list of node ids' px upgrade --finish --without x
+	exits 2 'must be a list of node ids' px upgrade --finish --without 1,x
 	for option in label dead-after move-rate scrub-interval scrub-rate; do exits 2 "--$option" px node "--$option" x; done
 	exits 1 'there is no local store' px local grow --data "$T/none"
 }

@@ -24,8 +24,10 @@ test_one_token_admits_a_machine() {
 	token node2 | on n2 paxfs join --nodes 2
 	on n2 'test -s /var/lib/paxfs/7401/key; systemctl is-enabled paxfs-node@7401'
 	token node3 | on n3 paxfs join --data /data --nodes 2
+	token node3 | refuses n3 'give --nodes' paxfs join --data /data
+	token node3 | refuses n3 'owner root' 'install -d -o paxfs /theirs; paxfs join --data /theirs --nodes 2'
 	token node3 | refuses n3 'leave out --nodes' paxfs join --data /data/1 --nodes 2
-	on n1 paxfs access ls -o json | jq -e '[.passes[] | select(.name | startswith("sibling"))] | length == 3'
+	on n1 paxfs access ls -o json | jq -e '[.passes[] | select(.name | startswith("node@10.0.0."))] | length == 3'
 	on n1 paxfs balance --wait
 	shows nodes '.nodes | length == 6 and all(.leaders > 0)'
 	copies_lie_apart
@@ -56,7 +58,9 @@ test_a_large_machine_is_told() {
 }
 test_a_machine_is_drained_and_leaves_as_one() {
 	on n1 paxfs nodes drain 10.0.0.2 -o json | jq -e '[.nodes[].state] == ["draining", "draining"]'
-	on n1 paxfs nodes resume 10.0.0.2 | grep 'nodes of 10.0.0.2 are active'
+	on n1 paxfs nodes resume 10.0.0.2 | grep '2 nodes of 10.0.0.2 are active'
+	refuses n1 'no node that is silent' paxfs nodes replace 10.0.0.2
+	refuses n1 'no node that was drained' paxfs nodes forget 10.0.0.2
 	on n3 paxfs leave --all --delete-data -o json | jq -e '[.nodes[].data] == ["/data/1", "/data/2"]'
 	refuses n3 'has no node' paxfs leave --all
 	shows nodes '[.nodes[].machine] | unique == ["10.0.0.1", "10.0.0.2", "10.0.0.4"]'
@@ -68,6 +72,15 @@ test_a_dead_machine_is_replaced_as_one() {
 	cut_power n4
 	on n1 paxfs nodes replace 10.0.0.4 --wait
 	until_true 60 on n1 paxfs nodes forget 10.0.0.4
+	copies_lie_apart
+	has_files
+}
+test_a_new_disk_gets_new_nodes() {
+	on n2 "systemctl stop 'paxfs-node@*'; rm -r /var/lib/paxfs/*"
+	on n1 paxfs access grant node disk | on n2 paxfs join --nodes 2
+	on n1 paxfs nodes replace 10.0.0.2 --wait | grep '^2 nodes'
+	until_true 60 on n1 paxfs nodes forget 10.0.0.2
+	shows nodes '.nodes | length == 6 and all(.up)'
 	copies_lie_apart
 	has_files
 }

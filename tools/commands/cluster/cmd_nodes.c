@@ -193,7 +193,7 @@ static int await_change(struct steering *s)
 static const char *outcome_for_machine(const struct steering *s)
 {
 	if (s->waits)
-		return "hold nothing any more: switch it off";
+		return "hold nothing any more";
 	if (s->request.op == KV_STEER_RESUME)
 		return "are active";
 	if (s->request.op == KV_STEER_FORGET)
@@ -201,12 +201,45 @@ static const char *outcome_for_machine(const struct steering *s)
 	return "give their replicas away; --wait shows the progress";
 }
 
+/* After a disk has died, a machine has old and new nodes. Each change concerns only one kind. */
+static bool concerns(const struct steering *s, uint32_t id)
+{
+	enum kv_node_state state = kv_roster_node(&s->census->roster, id)->state;
+	const struct kv_report *report = s->census->survey.of[id];
+	bool serves = report && !report->fenced;
+
+	if (s->request.op == KV_STEER_REPLACE)
+		return !serves;
+	if (s->request.op == KV_STEER_RESUME)
+		return serves;
+	if (s->request.op == KV_STEER_FORGET)
+		return state != KV_NODE_ACTIVE;
+	return state == KV_NODE_ACTIVE || state == KV_NODE_DRAINING;
+}
+
+static int choose_nodes(const struct steering *s, const char *name, uint32_t ids[NODES_MAX],
+			uint32_t *count)
+{
+	uint32_t all = 0;
+	int rc = steering_find_machine(s->census, name, NODES_MAX, ids, &all);
+
+	for (uint32_t i = 0; i < all; i++)
+		if (concerns(s, ids[i]))
+			ids[(*count)++] = ids[i];
+	if (rc != CLI_OK || *count > 0)
+		return rc;
+	return cli_error(CLI_FAILED, "%s has no node that %s: see `paxfs nodes`", name,
+			 s->request.op == KV_STEER_REPLACE  ? "is silent"
+			 : s->request.op == KV_STEER_FORGET ? "was drained or replaced"
+							    : "runs");
+}
+
 /* All nodes begin before the first wait, because a node's replicas would move to its siblings. */
 static int change_machine(struct steering *s)
 {
 	const char *name = s->ctx;
 	uint32_t ids[NODES_MAX], count = 0;
-	int rc = steering_find_machine(s->census, name, NODES_MAX, ids, &count);
+	int rc = choose_nodes(s, name, ids, &count);
 	json_t *nodes;
 
 	if (rc == CLI_OK && s->request.op == KV_STEER_DRAIN)
@@ -230,8 +263,8 @@ static int change_machine(struct steering *s)
 	for (uint32_t i = 0; i < count; i++)
 		json_array_append_new(
 			nodes, node_json(s->census, kv_roster_node(&s->census->roster, ids[i])));
-	return steering_tell(s, json_pack("{s:o}", "nodes", nodes), "the nodes of %s %s", name,
-			     outcome_for_machine(s));
+	return steering_tell(s, json_pack("{s:o}", "nodes", nodes), "%u nodes of %s %s", count,
+			     name, outcome_for_machine(s));
 }
 
 static int change(struct steering *s)

@@ -186,6 +186,29 @@ static int choose_directory(const struct setup *s, const char *option, const cha
 	return strcmp(path, out) == 0 ? CLI_OK : data_disks_mount(out);
 }
 
+static bool has_node(const char *dir)
+{
+	return datadir_state(dir) != DATADIR_IS_EMPTY ||
+	       node_service_of_dir(dir, &(struct node_service){0});
+}
+
+/* The owner of @dir could make root give another directory away, by a link. */
+static int make_parent(const char *dir)
+{
+	struct stat st;
+
+	if (has_node(dir))
+		return cli_error(CLI_FAILED,
+				 "%s has a node: leave out --nodes, or give another directory",
+				 dir);
+	(void)mkdir(dir, 0755);
+	if (stat(dir, &st) != 0 || st.st_uid != 0 ||
+	    (st.st_mode & (S_IWGRP | S_IWOTH | S_IXOTH)) != S_IXOTH)
+		return cli_error(CLI_FAILED,
+				 "with --nodes, %s needs the owner root and the mode 755", dir);
+	return CLI_OK;
+}
+
 /* Several nodes get the subdirectories 1, 2, and so on. */
 static int choose_subdirectory(const struct setup *s, const char *option, const char *path,
 			       char out[PATH_MAX])
@@ -193,16 +216,18 @@ static int choose_subdirectory(const struct setup *s, const char *option, const 
 	int rc = choose_directory(s, option, path, out);
 	char *own;
 
-	if (rc != CLI_OK || s->nodes == 1)
+	if (rc != CLI_OK)
 		return rc;
-	if (datadir_state(out) != DATADIR_IS_EMPTY ||
-	    node_service_of_dir(out, &(struct node_service){0}))
-		return cli_error(CLI_FAILED,
-				 "%s has a node: leave out --nodes, or give another directory",
-				 out);
-	(void)mkdir(out, 0755);
 	own = mem_must_printf("%s/%u", out, s->index + 1);
-	rc = choose_directory(s, option, own, out);
+	if (s->nodes > 1)
+		rc = make_parent(out);
+	else if (!has_node(out) && node_service_of_dir(own, &(struct node_service){0}))
+		rc = cli_error(CLI_FAILED,
+			       "%s holds several nodes: give --nodes, as the first time", out);
+	if (rc == CLI_OK && s->nodes > 1)
+		rc = choose_directory(s, option, own, out);
+	if (rc == CLI_OK && s->nodes > 1 && strcmp(own, out) != 0)
+		rc = cli_error(CLI_FAILED, "%s is a link: remove it", own);
 	mem_free(own);
 	return rc;
 }
@@ -664,7 +689,7 @@ static int add_sibling(const struct setup *first, unsigned index, json_t *nodes)
 	if (rc == CLI_OK)
 		rc = choose_service(&s);
 	if (rc == CLI_OK)
-		rc = siblings_token(&first->node, &s.access.options, !is_member(&s), &s.token);
+		rc = siblings_token(&first->node, &s.access.options, &s.node, &s.token);
 	if (rc == CLI_OK)
 		rc = install(&s);
 	json_array_append_new(nodes, describe(json_object(), &s.node));

@@ -25,26 +25,35 @@ static int ask_as(const struct node_service *first, const struct cli_client_opti
 	return rc;
 }
 
+struct admission {
+	const struct node_service *node;
+	struct kv_token *token;
+};
+
+/* An interrupted run may have left a token, whose secret is gone. */
 static int make_token(struct steering *s)
 {
-	char text[KV_TOKEN_SIZE];
-	int rc = CLI_OK;
+	const struct admission *a = s->ctx;
+	char text[KV_TOKEN_SIZE], *name = mem_must_printf("node@%s", a->node->address);
+	int rc = steering_revoke_offers(s, name);
 
-	if (s->changes)
-		rc = steering_offer_node(s, "sibling", text);
+	if (rc == CLI_OK && datadir_state(a->node->dir) < DATADIR_IS_MEMBER)
+		rc = steering_offer_node(s, name, text);
 	else
 		passes_token(s->session, &s->census->roster, NULL, text);
-	if (rc == CLI_OK && kv_token_parse(slice_str(text), s->ctx) != 0)
+	if (rc == CLI_OK && kv_token_parse(slice_str(text), a->token) != 0)
 		rc = cli_error(CLI_FAILED, "cannot make a token for the next node");
 	explicit_bzero(text, sizeof(text));
+	mem_free(name);
 	return rc;
 }
 
 int siblings_token(const struct node_service *first, const struct cli_client_options *o,
-		   bool admits, struct kv_token *out)
+		   const struct node_service *node, struct kv_token *out)
 {
-	return ask_as(first, o,
-		      &(struct steering){.changes = admits, .run = make_token, .ctx = out});
+	struct admission a = {node, out};
+
+	return ask_as(first, o, &(struct steering){.run = make_token, .ctx = &a});
 }
 
 static int add_groups(struct steering *s)

@@ -9,9 +9,9 @@
 constexpr unsigned SIBLINGS_MAX = 16;
 constexpr unsigned SIBLINGS_GROUPS = 3; /* for each node, so that all lead equally many */
 
-/* Without @admits, the token only names the store. The caller releases @out. */
+/* If @node is a member already, the token only names the store. The caller releases @out. */
 int siblings_token(const struct node_service *first, const struct cli_client_options *o,
-		   bool admits, struct kv_token *out);
+		   const struct node_service *node, struct kv_token *out);
 int siblings_add_groups(const struct node_service *first, const struct cli_client_options *o);
 void siblings_suggest(void); /* if this machine has processors for more nodes */
 

@@ -118,13 +118,13 @@ test_counters_under_a_lock() {
 	wait
 	[ "$(cat "$MNT/n")" -eq 200 ]
 }
+take_turns() { # take_turns MOUNT COUNT [FILE]: ends early when FILE exists
+	perl -e 'open my $f, "<", shift or die; my ($count, $stop) = @ARGV;
+		while ($count-- && !-e $stop) { flock $f, 2 or die; flock $f, 8 or die }' "$1/turns" "$2" "${3:-}"
+}
+is_taken() { ! flock -n "$MNT/turns" true; }
 test_one_mounts_processes_take_turns_without_the_store() {
 	local before takers=()
-	take_turns() { # take_turns MOUNT COUNT [FILE]: ends early when FILE exists
-		perl -e 'open my $f, "<", shift or die; my ($count, $stop) = @ARGV;
-			while ($count-- && !-e $stop) { flock $f, 2 or die; flock $f, 8 or die }' "$1/turns" "$2" "${3:-}"
-	}
-	is_taken() { ! flock -n "$MNT/turns" true; }
 	trap 'touch "$T/enough"' EXIT
 	touch "$MNT/turns"
 	before=$(mount_figure "$MNT" writes)

@@ -8,6 +8,7 @@ failed=0
 for lint in "$here"/*.sh; do
 	name=$(basename "$lint" .sh)
 	case $name in run | common | analyse | scripts) continue ;; esac # make lint-c, make lint-scripts
+	[[ $name != selftest || -z ${LINT_FILES:-} ]] || continue # it tests the lints, and belongs to the full run
 	if out=$("$lint" 2>&1); then
 		echo "ok   lint $name"
 		[ -z "$out" ] || echo "$out"

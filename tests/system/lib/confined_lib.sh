@@ -45,9 +45,11 @@ confined_mount_revive() {
 	unmount_quietly "$MNT"
 	confined_mount
 }
-confined_mount_end() {
+confined_mount_end() { # the mount namespace of another test may have a copy of the mount
 	unmount_quietly "$MNT"
-	[ ! -s "$T/data/mount.pid" ] || until_true 20 gone "$(mount_pid)" || signal_now KILL "$(mount_pid)"
+	[ -s "$T/data/mount.pid" ] || return 0
+	gone "$(mount_pid)" || kill -TERM "$(mount_pid)" 2>/dev/null
+	until_true 20 gone "$(mount_pid)" || signal_now KILL "$(mount_pid)"
 }
 
 left_out() { # left_out CASE: prints the reason

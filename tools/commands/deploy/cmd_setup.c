@@ -227,7 +227,7 @@ static int choose_subdirectory(const struct setup *s, const char *option, const 
 	if (rc == CLI_OK && s->nodes > 1)
 		rc = choose_directory(s, option, own, out);
 	if (rc == CLI_OK && s->nodes > 1 && strcmp(own, out) != 0)
-		rc = cli_error(CLI_FAILED, "%s is a link: remove it", own);
+		rc = cli_error(CLI_FAILED, "%s is a link: give another directory", own);
 	mem_free(own);
 	return rc;
 }

@@ -218,7 +218,7 @@ RUN_ALL = BUILD=$(BUILD) JOBS=$(JOBS) MAKE="$(MAKE)" tests/run_all.sh
 check: ## For the edit loop: lints, unit tests, some simulator seeds (no root)
 	@$(RUN_ALL) check
 
-test: ## Install what is missing, build, and test each promise and feature in about 9 minutes (as root)
+test: ## Install what is missing, build, and test each promise and feature in about 7 minutes (as root)
 	@$(GIVE_BACK) $(RUN_ALL) quick
 
 test-full: ## The same with sanitizers, mutants, models and all system tests (as root)

@@ -90,7 +90,7 @@ static int compare_acl(struct fs *fs, struct change *c)
 		      perm_after(c) == c->rec.perm &&
 		      (!c->store || slice_eq(buf_slice(&stored), c->value));
 	buf_release(&stored);
-	return err;
+	return err == ERR_NOT_FOUND ? ERR_STALE : err;
 }
 
 /* What the record must still be like. */

@@ -262,6 +262,19 @@ FSC_CASE(who_can_have_one)
 	expect_none(m, d, DEFAULT);
 }
 
+/* The mount still believes in the file and its ACL. */
+FSC_CASE(a_file_that_another_mount_has_removed_is_stale)
+{
+	static const char list[] = "u:-:rw- u:7:r-- g:-:r-- m:-:r-- o:-:---";
+	fs_ino f = fsc_file(m, ROOT, "f", "");
+	struct fs_inode rec;
+
+	CHECK_OK(set(m, f, ACCESS, list));
+	CHECK_OK(fs__inode_get(m->fs, f, &rec));
+	fs__hint_inode_set(m->fs, 4711, &rec);
+	CHECK_ERR(set(m, 4711, ACCESS, list), ERR_STALE);
+}
+
 /* ---- inheritance ---- */
 
 static fs_ino make_with(struct fsx_mount *m, fs_ino dir, const char *name, unsigned perm,
@@ -516,6 +529,7 @@ FSC_CASE(directories_without_one_cost_nothing)
 }
 
 static const struct check_test tests[] = {
+	CHECK_TEST(a_file_that_another_mount_has_removed_is_stale),
 	CHECK_TEST(lists_are_checked),
 	CHECK_TEST(damaged_lists_are_refused),
 	CHECK_TEST(creation_against_the_rule),

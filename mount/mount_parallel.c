@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <linux/fuse.h>
 
+#include "base/check.h"
 #include "base/err.h"
 #include "mount/handover/mount_pause.h"
 #include "mount/views/mount_views.h"
@@ -168,6 +169,9 @@ int mount__split_order(struct mount_pages *p, struct mount_transfer *t, const st
 		} while (!err && must_wait(p, w, split.thread != 0, &me));
 		TAILQ_REMOVE(&p->split_waiters, &me, link);
 	}
+	CHECK(t->writes && p->writes > 0);
+	/* A split never displaces that of another thread. */
+	CHECK(err || split.thread == 0 || p->split.thread == 0 || p->split.thread == w->thread);
 	split.idle_end_ns = now_ns(p) + IDLE_NS;
 	if (!err && (split.thread != 0 || p->split.thread == w->thread))
 		p->split = split; /* the end of @t wakes the others */

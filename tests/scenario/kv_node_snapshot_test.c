@@ -590,8 +590,14 @@ static bool flushes_after(struct kvf *k, struct paxos_message m, bool all_up)
 
 static void rest_story(struct kvf *k)
 {
+	struct kv_roster roster;
+
 	idle_story(k);
 	CHECK_FALSE(flushes_after(k, (struct paxos_message){.last = 1000}, true));
+	roster = here->roster;
+	here->roster = (struct kv_roster){0}; /* a blank node has none, and must not crash */
+	here->flush.timer.fire(&here->flush.timer);
+	here->roster = roster;
 	CHECK_TRUE(flushes_after(k, (struct paxos_message){.last = 1001}, false));
 	CHECK_TRUE(flushes_after(k, (struct paxos_message){.group = 1, .last = 1000}, true));
 	CHECK_TRUE(flushes_after(k, (struct paxos_message){.ballot = UINT64_MAX}, true));

@@ -54,12 +54,12 @@
 #include "txn/reply_codec.h"
 #include "txn/machine/tsm.h"
 #include "txn/machine/tsm_claims_internal.h"
+#include "txn/machine/tsm_command_internal.h"
 #include "txn/machine/tsm_id_internal.h"
 #include "txn/machine/tsm_marks_internal.h"
 #include "txn/machine/tsm_stored_internal.h"
 #include "txn/machine/tsm_usage_internal.h"
 
-#define TSM_LAZY_MAX	 64u /* ENDs and FORGETs that share a command */
 #define TSM_PROBES_SEEN	 1024u /* probes that were passed on already and are remembered */
 #define TSM_PROBE_HOPS	 32u
 #define TSM_VOTE_SIZE_MAX (COMMAND_SIZE_MAX - 4096u) /* DECIDE carries the reply */
@@ -405,111 +405,6 @@ struct tsm {
 	struct out_item *taken; /* the one that the driver looks at */
 	struct tsm_stats stats;
 };
-
-/* ---- tsm_command.c ---- */
-
-enum command_kind {
-	CMD_REQUEST = 1,
-	CMD_CANCEL,
-	CMD_CLOSE,
-	CMD_FLOOR,
-	CMD_PREPARE,
-	CMD_OUTCOME,
-	CMD_FORGET,
-	CMD_DECIDE,
-	CMD_END,
-	CMD_DROP, /* a waiting anonymous request, by its place */
-	CMD_OWN,  /* only in the queue: the own part of a transaction that is coordinated here */
-	CMD_BEGIN,
-	CMD_PIECE,
-	CMD_COMMIT,
-	CMD_AWAIT,
-	CMD_STEP,
-	CMD_PIN,
-	CMD_MOVE,
-	CMD_CLAIM,
-	CMD_RELEASE,
-	CMD_LAST = CMD_RELEASE,
-};
-
-struct request_part {
-	uint32_t group;
-	bool writes;
-	struct slice body;
-};
-
-struct command { /* decoded; which fields count depends on the kind */
-	enum command_kind kind;
-	struct txn_id id;
-	bool lock_only, commit;
-	uint64_t mark, age, lock, stamp, number;
-	uint64_t whole;	 /* PIECE: the sequence of its large commit */
-	uint32_t pieces; /* STEP */
-	uint16_t place;	 /* CLAIM; RELEASE, whose `number` is the sequence of the claim */
-	uint32_t groups, last_group; /* BEGIN: of those in its body */
-	uint32_t coordinator, index, notify; /* notify: group + 1; 0: nobody */
-	int why;
-	struct tsm_pin_command pin;
-	struct tsm_move_command move;
-	struct slice home, body; /* body: PREPARE's part, DECIDE's reply */
-	struct request_part parts[TXN_GROUPS_MAX];
-	uint32_t part_count;
-	struct txn_id ids[TSM_LAZY_MAX];
-	uint32_t id_count;
-};
-
-int txn__command_decode(struct slice bytes, struct command *c); /* ERR_PROTO */
-int txn__reply_open(struct slice reply, struct dec *d);		/* ERR_PROTO, or its status */
-int txn__command_kind(struct slice bytes);			/* 0 when malformed */
-void txn__enc_prepare(struct buf *b, const struct command *c);
-void txn__enc_outcome(struct buf *b, struct txn_id id, bool commit, uint64_t stamp,
-		      uint32_t coordinator);
-void txn__enc_ids(struct buf *b, enum command_kind kind, const struct lazy *l);
-void txn__enc_decide(struct buf *b, struct txn_id id, bool commit, uint64_t stamp,
-		     struct slice reply);
-void txn__enc_cancel(struct buf *b, struct txn_id id, int why, uint32_t notify);
-void txn__enc_drop(struct buf *b, uint64_t slot, uint32_t index);
-void txn__enc_own(struct buf *b, struct txn_id id);
-void txn__enc_step(struct buf *b, struct txn_id id, bool commit, uint64_t stamp, uint32_t pieces);
-bool txn__dec_share(struct dec *d, uint32_t *group, uint32_t *pieces); /* next in BEGIN's body */
-
-enum message_kind {
-	MSG_PREPARE = 1,
-	MSG_VOTE,
-	MSG_DECISION,
-	MSG_ACK,
-	MSG_END,
-	MSG_ASK,
-	MSG_PROBE,     /* to the coordinator of `id` */
-	MSG_PROBE_ON,  /* to a participant of `id` that has not voted */
-	MSG_CANCEL,    /* to the coordinator of `id`: it is the victim */
-	MSG_LAST = MSG_CANCEL,
-};
-
-struct probe {
-	struct txn_id initiator;
-	uint32_t initiator_group; /* its coordinator */
-	uint64_t initiator_lock, serial;
-	uint32_t hops;
-	struct txn_id victim; /* the youngest so far */
-	uint64_t victim_age;
-	uint32_t victim_group;
-};
-
-struct message {
-	enum message_kind kind;
-	uint32_t from;
-	struct txn_id id;
-	bool commit, lock_only;
-	uint64_t stamp, age, lock;
-	uint32_t pieces; /* DECISION: that the group has of a large commit */
-	int why;
-	struct slice body; /* PREPARE: the part, VOTE: the reply */
-	struct probe probe;
-};
-
-void txn__enc_message(struct buf *b, const struct message *m);
-int txn__message_decode(struct slice bytes, struct message *m); /* ERR_PROTO */
 
 /* ---- tsm.c ---- */
 uint64_t txn__stamp_next(struct tsm *t);

@@ -50,6 +50,7 @@ int fs__inode_get(struct fs *fs, fs_ino ino, struct fs_inode *rec)
 	fs__op_begin(&op, fs);
 	fs__key_inode(&k, ino);
 	txn_get(&op.m, fs__key_slice(&k));
+	op.m.takes_provisional = true;
 	err = fs__op_read(&op);
 	if (!err)
 		err = fs__inode_take(fs, ino, fs__op_value(&op, 0), rec);

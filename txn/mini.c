@@ -15,6 +15,7 @@ void txn_mini_reset(struct txn_mini *m)
 	m->cond_count = m->read_count = m->mut_count = 0;
 	m->err = 0;
 	m->purpose = TXN_FOR_PROGRAM;
+	m->takes_provisional = false;
 	txn__arena_reset(&m->arena);
 }
 

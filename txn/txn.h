@@ -72,6 +72,9 @@ enum txn_read_kind {
 #define TXN_SCAN_OUTLINES   0x80001000u
 #define TXN_VERSION_OUTLINE UINT64_MAX
 
+/* Of an inode that was read ahead (machine/README.md). No condition matches it. */
+#define TXN_VERSION_PROVISIONAL 1u
+
 struct txn_read {
 	enum txn_read_kind kind;
 	struct slice key, to;
@@ -137,6 +140,7 @@ struct txn_mini {
 	bool no_deadline; /* for txn_executor.exec: the client's timeout does not apply */
 	bool keeps_interrupt; /* the fiber stays interrupted even if exec returns the store's answer */
 	bool direct;	  /* the store itself must answer, not the memory of a claim's holder */
+	bool takes_provisional; /* the caller uses no version of an inode; until the next reset */
 	bool settled;	  /* for the executor of kv/feed.h: the read waits for locks */
 	/* Not 0: a prefetch that expects a reply of this size, and leases only what it reads. */
 	uint32_t prefetch_bytes;

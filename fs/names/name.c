@@ -31,6 +31,7 @@ uint32_t fs__name_read(struct fs_op *op, const struct fs_name *n)
 	uint32_t at = txn_get(&op->m, fs__key_slice(&n->key));
 
 	txn_get_ref(&op->m, at, 0, FS_KIND_INODE, (struct slice){0});
+	op->m.takes_provisional = true;
 	return at;
 }
 

@@ -220,6 +220,8 @@ void kv__ahead_release(struct kv_client *c);
 
 /* ---- client_read.c ---- */
 size_t kv__reply_bytes(const struct kv_client *c, const struct txn_mini *m, uint32_t group);
+/* Has @r a provisional version, which @m cannot use? */
+bool kv__lacks_versions(const struct txn_mini *m, const struct txn_result *r);
 /* @starved: set when too many rounds did not agree, and then @r is no answer. */
 int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *parts, uint32_t n,
 	     uint64_t deadline_ns, bool *starved, struct txn_result *r);

@@ -175,7 +175,7 @@ bool kv__lease_answer(struct kv_client *c, const struct txn_mini *m, struct txn_
 	if (!c->leasing)
 		return false;
 	t.now_ns = env_mono_ns(c->cfg.env);
-	if (!txn_view_read(&t.view, m, r))
+	if (!txn_view_read(&t.view, m, r) || kv__lacks_versions(m, r))
 		return false;
 	c->stats.lease_hits++;
 	return true;

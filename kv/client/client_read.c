@@ -88,12 +88,27 @@ static int merge_round(const struct txn_mini *m, struct read_round *rr, uint32_t
 	return 0;
 }
 
+bool kv__lacks_versions(const struct txn_mini *m, const struct txn_result *r)
+{
+	bool has = false;
+
+	for (uint32_t i = 0; !m->takes_provisional && i < r->read_count; i++) {
+		const struct txn_read_result *x = &r->reads[i];
+
+		has |= x->value.version == TXN_VERSION_PROVISIONAL;
+		for (const struct txn_item *it = x->items; it && it < x->items + x->item_count; it++)
+			has |= it->version == TXN_VERSION_PROVISIONAL ||
+			       it->ref.version == TXN_VERSION_PROVISIONAL;
+	}
+	return has;
+}
+
 int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *parts, uint32_t n,
 	     uint64_t deadline_ns, bool *starved, struct txn_result *r)
 {
 	struct read_round *last = NULL, *now;
 	uint64_t backoff = BACKOFF_NS_MIN;
-	bool agreed = false;
+	bool agreed = false, is_plain = n > 1 || m->claimant;
 	uint32_t rounds = 0;
 	int err = 0;
 
@@ -103,12 +118,16 @@ int kv__read(struct kv_client *c, const struct txn_mini *m, struct txn_part *par
 	while (!err && !agreed && !*starved) {
 		now = round_new(c, parts, deadline_ns);
 		now->m = m;
-		if (n == 1 && !m->claimant)
+		if (!is_plain)
 			kv__lease_for_read(c, parts[0].group, m, &now->leased);
 		err = kv_fan_out(n, read_part, now);
 		if (!err)
 			err = merge_round(m, now, n, r);
 		agreed = n == 1 || (last && !err && rounds_agree(last, now, n));
+		if (!err && now->leased.head.len > 0 && kv__lacks_versions(m, r)) {
+			is_plain = true; /* it waits for the commit */
+			agreed = false;
+		}
 		if (!err && r->status != 0 && r->status != ERR_CONDITION)
 			agreed = true; /* no part of an answer: the caller tries again, or not */
 		round_free(last);

@@ -19,6 +19,7 @@
 #include "kv/replica/apply_survey.h"
 #include "kv/replica/apply_watch.h"
 #include "kv/replica/store_engine.h"
+#include "txn/machine/tsm_ahead.h"
 #include "txn/machine/tsm_query.h"
 #include "txn/machine/tsm_usage.h"
 
@@ -31,7 +32,7 @@ struct kv_apply {
 	struct tsm_config tsm_cfg;
 	struct tsm *tsm;
 	struct apply_watch watch;
-	struct buf *written; /* takes a wish for each key that the running job writes; or NULL */
+	struct buf *written; /* takes a wish for each key that the job writes or decides; or NULL */
 	struct buf *hints;   /* takes each inode and name that it writes; or NULL */
 	bool leading;
 	struct paxos_epoch epoch;
@@ -133,6 +134,7 @@ static void collect(struct kv_apply *a, struct kv_job *job)
 					.sequence = o.sequence,
 					.token = o.token,
 					.space = o.space,
+					.can_wait = o.can_wait,
 					.len = o.bytes.len};
 		if (o.bytes.len)
 			memcpy(r->data, o.bytes.p, o.bytes.len);
@@ -156,16 +158,28 @@ static void collect_written(struct kv_apply *a, struct kv_job *job)
 
 /* ---- entries ---- */
 
-static void wrote(void *ctx, struct slice key)
+static bool is_watched(void *ctx, struct slice key)
+{
+	return apply_watch_has(&((struct kv_apply *)ctx)->watch, key);
+}
+
+static void survey_later(void *ctx, struct slice key)
 {
 	struct kv_apply *a = ctx;
 	uint64_t object;
 
+	if (a->written && kv_lease_key(key, &object) && !tsm_is_claimed(a->tsm, key, (struct slice){0}))
+		kv_wish_encode(a->written, &(struct kv_wish){.key = key});
+}
+
+static void wrote(void *ctx, struct slice key)
+{
+	struct kv_apply *a = ctx;
+
 	apply_watch_wrote(&a->watch, key);
 	if (a->hints && (key.len == 0 || kv_hint_is_about(key)))
 		enc_bytes(a->hints, key);
-	if (a->written && kv_lease_key(key, &object) && !tsm_is_claimed(a->tsm, key, (struct slice){0}))
-		kv_wish_encode(a->written, &(struct kv_wish){.key = key});
+	survey_later(a, key);
 }
 
 static int run_commands(struct kv_apply *a, const struct paxos_entry *e, struct buf *scrub)
@@ -465,6 +479,7 @@ static int execute(struct kv_apply *a, struct kv_job *job, uint64_t now_ns)
 	case KV_JOB_READ:
 		/* No write comes before collect(). */
 		a->store.base.takes_gaps = job->takes_gaps && !job->read.without_gaps;
+		tsm_allow_ahead(a->tsm, job->read.is_leased);
 		tsm_read(a->tsm, job->read.token, buf_slice(&job->bytes), now_ns);
 		a->store.base.takes_gaps = false;
 		return 0;
@@ -565,7 +580,7 @@ void kv_apply_run(struct kv_job *job, uint64_t now_ns)
 		if (!a->failed) /* a new group begins at level 3, and may get a volume's shard at
 				   once */
 			tsm_count_volumes(a->tsm, a->born || kv_has(a->epoch.level, KV_FEATURE_VOLUMES));
-		a->written = job->kind == KV_JOB_ENTRY && job->surveys ? &job->wishes : NULL;
+		a->written = job->surveys ? &job->wishes : NULL;
 		a->hints = job->kind == KV_JOB_ENTRY && job->hints ? &job->written : NULL;
 		job->err = execute(a, job, now_ns);
 		a->written = a->hints = NULL;
@@ -666,6 +681,9 @@ int kv_apply_open(const struct kv_apply_config *cfg, struct kv_apply **out, stru
 	a->tsm_cfg = cfg->tsm;
 	a->tsm_cfg.group = cfg->group;
 	a->tsm_cfg.store = &a->store.base;
+	a->tsm_cfg.is_watched = is_watched;
+	a->tsm_cfg.decided = survey_later;
+	a->tsm_cfg.ctx = a;
 	err = load(a, cfg, m);
 	if (err == ERR_CORRUPT) {
 		a->failed = err;

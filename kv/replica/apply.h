@@ -54,6 +54,7 @@ struct kv_result { /* one output of the state machine; a write that somebody wat
 	STAILQ_ENTRY(kv_result) link;
 	enum kv_result_kind kind;
 	uint32_t group; /* SEND */
+	bool can_wait;	/* PROPOSE */
 	uint64_t space; /* PROPOSE */
 	uint64_t client, sequence, token;
 	size_t len;
@@ -81,7 +82,7 @@ struct apply_mend;
 
 struct kv_job_read {
 	uint64_t token;
-	bool without_gaps;
+	bool without_gaps, is_leased;
 	uint32_t wished;	     /* keys that the job's wishes ask for */
 	uint64_t conn;		     /* whose wishes they are */
 	struct engine_warmer warmer; /* the driver's: see apply_warm.h */
@@ -96,6 +97,7 @@ struct kv_job {
 	struct work_item work; /* the driver's */
 	bool leave_open;       /* the driver's: see kv_apply_commit */
 	bool takes_gaps;       /* the driver's: it fills `gaps`, and calls kv_replica_filled */
+	bool surveys;	       /* ENTRY, MESSAGE: `facts` gets the keys that it writes or decides */
 	enum kv_job_kind kind;
 	struct kv_apply *apply; /* borrowed */
 	void *owner;		/* the replica, for the driver */
@@ -107,7 +109,6 @@ struct kv_job {
 	union {		   /* only the member that enum kv_job_kind names is valid */
 		struct {
 			struct paxos_entry *entry;  /* a reference */
-			bool surveys;		    /* `facts` gets the keys that it writes */
 			bool hints;		    /* `written` gets its inodes and names */
 			struct engine_check *check; /* of the range in `scrub`; or NULL */
 			uint64_t apply_ns;	    /* the driver's: how long the entry took */

@@ -2,6 +2,7 @@
 
 #include "base/err.h"
 #include "kv/lease_wire.h"
+#include "txn/machine/tsm_ahead.h"
 
 #define SURVEY_SIZE_MAX (512u * 1024u) /* bytes of facts: no wish and no key begins behind them */
 
@@ -33,8 +34,8 @@ static struct kv_fact look(struct survey *s, struct slice key, struct buf *store
 	int err = ERR_BUSY;
 
 	buf_reset(stored);
-	if (is_settled(s, key, (struct slice){0}))
-		err = s->store->get(s->store, TXN_TABLE_DATA, key, stored);
+	if (s->store->owns(s->store, key, (struct slice){0}))
+		err = tsm_get_ahead(s->tsm, key, stored);
 	if (!err && buf_ok(stored))
 		return fact_of(key, buf_slice(stored));
 	return (struct kv_fact){.kind = err == ERR_NOT_FOUND ? KV_FACT_ABSENT : KV_FACT_FORGET,

@@ -36,6 +36,11 @@ void apply_watch_wrote(struct apply_watch *w, struct slice key)
 		note(w, k);
 }
 
+bool apply_watch_has(struct apply_watch *w, struct slice key)
+{
+	return (key.len > 0 ? find(w, key) : w->keys) != NULL;
+}
+
 static void key_free(struct apply_watch *w, struct watched_key *k)
 {
 	if (k->written)

@@ -19,6 +19,7 @@ void apply_watch_release(struct apply_watch *w);
 /* From now on (not any more) writes of @key to @s are noted. Saying it twice is saying it once. */
 void apply_watch_set(struct apply_watch *w, struct slice key, bool on);
 void apply_watch_wrote(struct apply_watch *w, struct slice key); /* any key; empty: all */
+bool apply_watch_has(struct apply_watch *w, struct slice key);   /* empty: has it any? */
 
 /* The next key that was written since it was last taken; false: there is none. @key is borrowed until
  * apply_watch_set. */

@@ -30,9 +30,8 @@
 #define KV_WATCH_NS_MAX	      (30ull * 1000 * 1000 * 1000) /* then they ask again */
 #define KV_APPLY_LAG_MAX      4096u		  /* entries scheduled and not applied */
 #define KV_REPROPOSE_NS	      (1000ull * 1000 * 1000) /* a retry proposes again after so long */
-#define KV_WIND_UP_NS	      (5ull * 1000 * 1000) /* OUTCOME, END, FORGET wait so long for company, */
-#define KV_CONTENDED_NS	      (20ull * 1000 * 1000) /* but not for so long after a wait for locks */
-#define KV_FORGET_NS	      (50ull * 1000 * 1000) /* END and FORGET always do, on a slow disk */
+#define KV_WIND_UP_NS	      (5ull * 1000 * 1000) /* a command that can wait does so for company */
+#define KV_FORGET_NS	      (50ull * 1000 * 1000) /* END and FORGET do, on a slow disk */
 #define KV_CALLERS_MAX	      4u		  /* that wait for the same request */
 #define KV_MESSAGES_MAX	      16384u		  /* of other groups, given to the apply side */
 #define KV_MESSAGE_BYTES_MAX  (32u * 1024u * 1024u)

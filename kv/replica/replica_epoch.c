@@ -51,7 +51,7 @@ int kv_replica_propose_roster(struct kv_replica *r, struct slice roster, const s
 
 void kv_replica_propose(struct kv_replica *r, struct slice command, const struct kv_time *t)
 {
-	kv__enqueue_own(r, command, t);
+	kv__enqueue_own(r, command, false, t);
 }
 
 void kv_replica_retire(struct kv_replica *r, const struct kv_time *t)

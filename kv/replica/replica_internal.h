@@ -19,6 +19,7 @@ struct command { /* waits to be proposed */
 	enum command_from from;
 	bool parts; /* of several groups */
 	bool uses_claims;
+	bool can_wait; /* see tsm_output */
 	struct kv_caller caller; /* not of OWN */
 	uint64_t client, sequence; /* of CLIENT */
 	size_t len;
@@ -119,7 +120,7 @@ struct kv_replica {
 	uint64_t proposed; /* highest slot proposed by this reign */
 	uint64_t hold_until_ns; /* the queue only winds up, and waits for company; else 0 */
 	bool holds_idly;	/* ... and none of its commands frees a lock */
-	uint64_t contended_until_ns;
+	bool has_waiters;	/* for locks, as of the last job */
 	bool pinned; /* the group has a part of a snapshot */
 	uint64_t imported, prepared_bytes, kept_bytes, starved_ns; /* see struct kv_replica_load */
 	uint32_t batch_bytes_max;
@@ -205,7 +206,8 @@ bool kv__damage_defers(const struct kv_replica *r, struct slice part, uint64_t n
 /* @leased: what came before it; NULL: nothing */
 void kv__exec_call(struct kv_replica *r, const struct kv_caller *c, struct slice command,
 		   const struct kv_leased *leased, const struct kv_time *t);
-void kv__enqueue_own(struct kv_replica *r, struct slice command, const struct kv_time *t);
+void kv__enqueue_own(struct kv_replica *r, struct slice command, bool can_wait,
+		     const struct kv_time *t);
 void kv__exec_cleared(struct kv_replica *r, struct command *c); /* its recalls have ended */
 void kv__exec_reply(struct kv_replica *r, const struct wait_key *key, struct slice body);
 /* As kv__exec_reply, if the request uses claims: it waits for no keeper, because that keeper's look

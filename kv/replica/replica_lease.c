@@ -57,7 +57,7 @@ void kv__lease_surveyed(struct kv_replica *r, const struct kv_job *job, const st
 		kv_lessor_written_unknown(r->lessor);
 	if (!r->serving || job->facts.len == 0 || !buf_ok(&job->facts))
 		return;
-	if (job->kind == KV_JOB_ENTRY)
+	if (job->surveys)
 		kv_lessor_written(r->lessor, buf_slice(&job->facts), job->applied, t->mono_ns);
 	else
 		kv_lessor_grant(r->lessor, job->read.conn, buf_slice(&job->facts), job->applied,

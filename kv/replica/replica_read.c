@@ -141,6 +141,7 @@ static void schedule(struct kv_replica *r, struct read *q)
 	q->scheduled = true;
 	job->read.token = q->token;
 	job->read.without_gaps = q->without_gaps;
+	job->read.is_leased = q->caller.leased;
 	job->read.conn = q->caller.conn;
 	job->read.wished = q->wished;
 	buf_move(&job->wishes, &q->wishes);

@@ -435,13 +435,14 @@ static struct out_item *out_new(struct tsm *t, enum tsm_output_kind kind)
 	return o;
 }
 
-void txn__propose_if_space(struct tsm *t, struct buf *b, uint64_t space)
+static void propose(struct tsm *t, struct buf *b, uint64_t space, bool can_wait)
 {
 	buf_must(b);
 	if (t->leading) {
 		struct out_item *o = out_new(t, TSM_PROPOSE);
 
 		o->out.space = space;
+		o->out.can_wait = can_wait;
 		buf_move(&o->bytes, b);
 	}
 	buf_release(b);
@@ -449,7 +450,17 @@ void txn__propose_if_space(struct tsm *t, struct buf *b, uint64_t space)
 
 void txn__propose(struct tsm *t, struct buf *b)
 {
-	txn__propose_if_space(t, b, 0);
+	propose(t, b, 0, false);
+}
+
+void txn__propose_or_wait(struct tsm *t, struct buf *b, bool can_wait)
+{
+	propose(t, b, 0, can_wait);
+}
+
+void txn__propose_if_space(struct tsm *t, struct buf *b, uint64_t space)
+{
+	propose(t, b, space, false);
 }
 
 void txn__send(struct tsm *t, uint32_t group, const struct message *m)
@@ -630,6 +641,8 @@ int tsm_message(struct tsm *t, struct slice bytes, uint64_t now_ns)
 		txn__probe_message(t, &m);
 		break;
 	}
+	txn__reads_examine(t);
+	txn__parked_examine(t);
 	return 0;
 }
 

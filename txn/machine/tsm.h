@@ -33,6 +33,11 @@ struct tsm_config {
 	uint64_t large_bytes_max;    /* of one large commit's pieces; the same on all replicas */
 	uint32_t page_records;	     /* in one step of a move, or of its clean-up; likewise */
 	struct tsm_sweeper *sweeper; /* borrowed, by machines that never run at once; or NULL */
+
+	/* A leader calls these two, unless they are NULL. They may only look at the machine. */
+	bool (*is_watched)(void *ctx, struct slice key); /* empty: is any key? */
+	void (*decided)(void *ctx, struct slice key);	 /* tsm_get_ahead may know its next value */
+	void *ctx;
 };
 void tsm_config_default(struct tsm_config *c);
 
@@ -48,6 +53,7 @@ struct tsm_output {
 	uint32_t group;
 	uint64_t client, sequence, token;
 	uint64_t space;	    /* PROPOSE: bytes of data that it stores; see tsm_prepare_refuse */
+	bool can_wait;	    /* PROPOSE: no client waits for it, unless tsm_has_waiters */
 	struct slice bytes; /* borrowed until the next call that may produce outputs */
 	/* READ_DONE: {offset u64 | ticket u64}*, ascending. `bytes` lacks one block at each offset.
 	 */
@@ -107,8 +113,6 @@ bool tsm_request_several(struct slice command);
 /* Does another group log a command of the same transaction at about the same time? */
 bool tsm_command_has_sibling(struct slice command);
 
-/* Does it only wind up decided transactions (OUTCOME, END, FORGET)? Their clients do not wait for it. */
-bool tsm_command_winds_up(struct slice command);
 bool tsm_command_only_forgets(struct slice command); /* END and FORGET: they free no lock */
 
 /* Calls @fn with the mutations that @command, of any kind, may bring to this group, if it has any. They

@@ -598,11 +598,6 @@ bool tsm_command_only_forgets(struct slice command)
 	return kind == CMD_END || kind == CMD_FORGET;
 }
 
-bool tsm_command_winds_up(struct slice command)
-{
-	return txn__command_kind(command) == CMD_OUTCOME || tsm_command_only_forgets(command);
-}
-
 void tsm_command_mutations(struct slice command, tsm_mutations_fn *fn, void *ctx)
 {
 	static const uint8_t ends[] = {0, TXN_PLACES >> 8};

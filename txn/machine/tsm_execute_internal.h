@@ -1,4 +1,4 @@
-/* Shared by tsm_execute.c and tsm_mutate.c. */
+/* Shared by tsm_execute.c, tsm_mutate.c and tsm_ahead.c. */
 #ifndef PAXFS_TXN_TSM_EXECUTE_INTERNAL_H
 #define PAXFS_TXN_TSM_EXECUTE_INTERNAL_H
 
@@ -10,6 +10,9 @@ void txn__deleted(struct tsm *t, struct slice key, uint64_t stamp); /* later rea
 uint64_t txn__field_get(struct slice value, struct txn_field f);
 
 int txn__mutate(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64_t *number);
+/* Changes @stored, which is empty for an absent key, as the commit of @p will. False: it cannot tell. */
+bool txn__preview(struct tsm *t, const struct part *p, uint64_t stamp, struct slice key,
+		  struct buf *stored);
 int txn__lack_of_space(struct tsm *t); /* 0, ERR_QUOTA, ERR_NOSPACE */
 
 #endif

@@ -63,6 +63,17 @@ int txn__horizon_export(struct tsm *t, struct dec *d)
 	return txn__evaluate_nothing(t, horizon);
 }
 
+/* A client may have read the deletion ahead, also at an earlier leader. */
+static bool is_being_written(struct tsm *t, struct slice name)
+{
+	uint8_t end[KEY_NAME_HEAD];
+
+	memcpy(end, name.p, sizeof(end));
+	for (size_t i = sizeof(end) - 1; ++end[i] == 0;) /* the key's kind ends the carry */
+		i--;
+	return tsm_write_pending(t, slice_of(name.p, sizeof(end)), slice_of(end, sizeof(end)));
+}
+
 int txn__deleted_export(struct tsm *t, struct dec *d)
 {
 	struct slice key = dec_bytes(d, KEY_SIZE_MAX);
@@ -73,5 +84,7 @@ int txn__deleted_export(struct tsm *t, struct dec *d)
 	if (!txn__owns(t, key, (struct slice){0}))
 		return ERR_WRONG_SHARD;
 	track_names(t);
+	if (is_being_written(t, key))
+		return txn__evaluate_nothing(t, TSM_STAMP_MAX);
 	return txn__evaluate_nothing(t, u64_min(*stamp_of(t, key, 0), *stamp_of(t, key, 1)));
 }

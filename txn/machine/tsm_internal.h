@@ -30,6 +30,7 @@
  *   tsm_parked.c       claims: who waits for one, and how its holder hears of that
  *   tsm_deadlock.c     probes
  *   tsm_reads.c        local reads
+ *   tsm_ahead.c        local reads that pass decided parts
  *   tsm_horizon.c      horizons
  *   tsm_waits.c        what requests wait for
  *   tsm_load.c         rebuilding from the store
@@ -166,6 +167,8 @@ struct tx { /* a part that waits for its locks, or holds them (is prepared) */
 	/* leader */
 	uint64_t due_ns;   /* waiting: next probe; prepared participant: next ASK. 0: not armed */
 	uint64_t since_ns; /* waiting: since when */
+	uint64_t decided;  /* the stamp of its commit, if reads may pass it; else 0 */
+	struct part part;  /* the body, once tsm_ahead.c has needed it */
 	uint32_t tries;
 };
 
@@ -270,6 +273,7 @@ struct reading {
 	struct tx *blocker; /* one that bars it; NULL: try it */
 	uint64_t due_ns;    /* when to propose it, again */
 	uint64_t sequence; /* as proposed; 0: not yet */
+	bool may_read_ahead;
 };
 
 /* ---- snapshots ---- */
@@ -389,6 +393,10 @@ struct tsm {
 	uint64_t read_sequence, probe_serial;
 	uint64_t probes_seen[TSM_PROBES_SEEN]; /* hashes of probe and transaction */
 	struct lazy ends, forgets;
+	struct {
+		bool is_allowed;
+		bool is_on, has_failed; /* for the read at hand */
+	} ahead;
 
 	/* scratch */
 	struct part part;
@@ -414,6 +422,7 @@ int txn__command_keep(struct tsm *t, struct counted_slice *s, struct slice bytes
 void txn__command_drop(struct tsm *t, struct counted_slice *s);
 /* Outputs; @b is emptied. Those of a leader are dropped when this replica does not lead. */
 void txn__propose(struct tsm *t, struct buf *b);
+void txn__propose_or_wait(struct tsm *t, struct buf *b, bool can_wait); /* tsm_output.can_wait */
 void txn__propose_if_space(struct tsm *t, struct buf *b, uint64_t space); /* tsm_output.space */
 void txn__send(struct tsm *t, uint32_t group, const struct message *m);
 void txn__reply(struct tsm *t, struct txn_id id, struct slice reply);
@@ -478,6 +487,7 @@ void txn__unlock(struct tsm *t, struct tx *tx);
 void txn__changed(struct tsm *t); /* data has changed: references may lead elsewhere */
 /* Does anybody, or any piece, hold or await a lock in the places [@from, @to)? */
 bool txn__places_locked(struct tsm *t, uint32_t from, uint32_t to, bool by_pieces);
+struct lock_point *txn__point_find(struct tsm *t, struct slice key); /* or NULL */
 struct lock_point *txn__point_first(struct tsm *t);
 struct lock_point *txn__point_next(struct lock_point *p);
 
@@ -675,7 +685,7 @@ void txn__probe_start(struct tsm *t, struct tx *waiting);
 void txn__probe_message(struct tsm *t, const struct message *m);
 
 /* ---- tsm_reads.c ---- */
-void txn__read_begin(struct tsm *t, uint64_t token, struct slice part);
+void txn__read_begin(struct tsm *t, uint64_t token, struct slice part, bool may_read_ahead);
 void txn__read_refuse(struct tsm *t, uint64_t token, int status);
 void txn__reads_examine(struct tsm *t);
 void txn__reads_freed(struct tsm *t, struct tx *blocker);

@@ -143,6 +143,7 @@ struct asker { /* whose wants are looked at, and what is done with those who bar
 	bool holders_only;
 	enum lock_mode mode; /* of the want at hand */
 	bool overlap, passes_readers;
+	bool passes_decided; /* the want at hand is a point, and is read ahead */
 	txn_holder_fn *fn; /* NULL: the first one is enough */
 	void *ctx;
 	struct tx *found;
@@ -164,6 +165,8 @@ static bool bars(struct asker *a, const struct lock *l)
 		return false;
 	}
 	if (o == a->self || lock_modes_compatible(l->mode, a->mode))
+		return false;
+	if (a->passes_decided && o->decided && l->point)
 		return false;
 	if (a->lock.sequence && o->lock_only && txn_id_eq(o->id, a->lock))
 		return false; /* of an ordinary transaction's id the request may say what it likes */
@@ -239,6 +242,7 @@ static bool ask_want(struct tsm *t, struct asker *a, const struct want *w)
 	struct lock_point *p = point_from(t, w->key);
 
 	a->mode = w->mode;
+	a->passes_decided = t->ahead.is_on && w->to.len == 0;
 	if (txn__ranges_meet(t->ranges, w->key, w->to, ask_range, a))
 		return true;
 	if (w->to.len == 0)
@@ -447,6 +451,13 @@ void txn__changed(struct tsm *t)
 			txn__candidate(t, w);
 		}
 	}
+}
+
+struct lock_point *txn__point_find(struct tsm *t, struct slice key)
+{
+	struct lock_point *p = t->lock_count > 0 ? point_from(t, key) : NULL;
+
+	return point_is(p, key) ? p : NULL;
 }
 
 struct lock_point *txn__point_first(struct tsm *t)

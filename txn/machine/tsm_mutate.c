@@ -125,13 +125,18 @@ static void write_reverts(struct tsm *t)
 
 /* A key's versions rise for ever, over deletions too: each is at least the stamp, and the group's
  * clock passes it. So a version never means two values. */
+static uint64_t next_version(const struct overlay_node *n, uint64_t stamp)
+{
+	return n->version >= stamp ? n->version + 1 : stamp;
+}
+
 void txn__changes_write(struct tsm *t, uint64_t stamp)
 {
 	struct overlay_node *n;
 
-	CHECK(t->in_entry);
+	CHECK(t->in_entry && !t->ahead.is_on);
 	for (n = RB_MIN(overlay, &t->overlay); n; n = RB_NEXT(overlay, &t->overlay, n)) {
-		uint64_t version = n->version >= stamp ? n->version + 1 : stamp;
+		uint64_t version = next_version(n, stamp);
 		const struct replaced *old = n->existed ? &n->old : NULL;
 		bool hidden = txn__history_keep(t, n->key, old, !n->exists, stamp);
 
@@ -326,6 +331,43 @@ int txn__mutate(struct tsm *t, const struct txn_mut *u, uint64_t stamp, uint64_t
 		buf_resize(&n->copy, (size_t)u->number);
 	n->value = buf_slice(&n->copy);
 	return err;
+}
+
+/* The clock may pass a time in the future before the commit, and then TOUCH leaves it. */
+static bool preview_one(struct tsm *t, struct overlay_node *n, const struct txn_mut *u, uint64_t stamp)
+{
+	uint64_t number;
+
+	if (u->kind == TXN_PUT || u->kind == TXN_DELETE) {
+		n->exists = u->kind == TXN_PUT;
+		return buf_set(&n->copy, u->value) == 0;
+	}
+	if (u->kind == TXN_TOUCH && (size_t)u->field.offset + u->field.width <= n->copy.len &&
+	    txn__field_get(buf_slice(&n->copy), u->field) > u64_max(t->last, stamp))
+		return false;
+	return (u->kind == TXN_ADD || u->kind == TXN_MAX || u->kind == TXN_SET || u->kind == TXN_TOUCH) &&
+	       mutate_field(t, n, u, stamp, &number) == 0;
+}
+
+bool txn__preview(struct tsm *t, const struct part *p, uint64_t stamp, struct slice key,
+		  struct buf *stored)
+{
+	struct overlay_node n = {.exists = stored->len > 0};
+	struct slice value = tsm_stored_value(buf_slice(stored), &n.version);
+	bool ok = !txn_key_is_block(key) && buf_ok(stored) && n.exists == (value.p != NULL) &&
+		  buf_set(&n.copy, value) == 0;
+
+	for (uint32_t i = 0; ok && i < p->mut_count; i++)
+		if (slice_eq(p->muts[i].key, key))
+			ok = preview_one(t, &n, &p->muts[i], stamp);
+	buf_reset(stored);
+	if (ok && n.exists) {
+		buf_add_be64(stored, next_version(&n, stamp));
+		buf_add_be64(stored, stamp);
+		buf_add_slice(stored, buf_slice(&n.copy));
+	}
+	buf_release(&n.copy);
+	return ok && buf_ok(stored);
 }
 
 /* Does the part need space that the leader has said is lacking? */

@@ -123,7 +123,7 @@ static void unpark(struct tsm *t, struct parked *p, int status)
 	else if (p->kind == PARKED_POLL)
 		answer_list(t, p->token, p->claim.client);
 	else
-		txn__read_begin(t, p->token, slice_of(p->part, p->len));
+		txn__read_begin(t, p->token, slice_of(p->part, p->len), false);
 	mem_free(p);
 }
 

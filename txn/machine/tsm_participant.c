@@ -2,6 +2,7 @@
  * command; or OUTCOME, coordinator: committed, kept until the coordinator says END. An abort leaves
  * nothing. */
 #include "base/codec_head.h"
+#include "txn/machine/tsm_ahead.h"
 #include "txn/machine/tsm_internal.h"
 
 #define ASK_AFTER_PROBES 3u
@@ -237,9 +238,9 @@ static void release(struct tsm *t, struct tx *tx)
  * forgotten? That commit has raised the group's clock to its stamp, so ours is above it; while
  * the stamp of a commit that counts our vote is not below ours. And who is still in line has
  * never voted. */
-static bool spurious(const struct tx *tx, const struct command *c)
+static bool spurious(const struct tx *tx, uint64_t stamp)
 {
-	return tx->waiting || c->stamp < tx->stamp;
+	return tx->waiting || stamp < tx->stamp;
 }
 
 /* Whoever does not know a commit has carried it out: commits need this group's vote, and that
@@ -251,7 +252,7 @@ void txn__on_outcome(struct tsm *t, const struct command *c)
 
 	if (tx && tx->role != TX_PARTICIPANT)
 		return;
-	if (tx && c->commit && !spurious(tx, c)) {
+	if (tx && c->commit && !spurious(tx, c->stamp)) {
 		commit(t, tx, c->stamp);
 		return;
 	}
@@ -324,7 +325,8 @@ bool tsm_prepare_refuse(struct slice command, uint32_t group, int status, struct
 
 static void on_decision_message(struct tsm *t, const struct message *m)
 {
-	const struct tx *tx = txn__tx_find(t, m->id);
+	struct tx *tx = txn__tx_find(t, m->id);
+	bool writes = tx && tx->writes && m->commit && !spurious(tx, m->stamp);
 	struct buf b = BUF_INIT;
 
 	if (tx && (tx->role != TX_PARTICIPANT || tx->coordinator != m->from))
@@ -333,8 +335,10 @@ static void on_decision_message(struct tsm *t, const struct message *m)
 		send_plain(t, m->from, m->id, MSG_ACK);
 	} else if (tx || m->commit) {
 		txn__enc_outcome(&b, m->id, m->commit, m->stamp, m->from);
-		txn__propose(t, &b);
+		txn__propose_or_wait(t, &b, !writes || !txn__writes_watched(t, tx));
 	}
+	if (writes)
+		txn__decided(t, tx, m->stamp);
 }
 
 static void on_end_message(struct tsm *t, const struct message *m)
@@ -387,6 +391,7 @@ void txn__participant_lead(struct tsm *t)
 	}
 	HASH_ITER(hh, t->txs, tx, nt) {
 		tx->due_ns = tx->since_ns = 0;
+		tx->decided = 0; /* a rescue may have undone the decision */
 		tx->tries = 0;
 		if (tx->role == TX_PARTICIPANT && !tx->waiting)
 			txn__vote_send(t, tx->coordinator, tx->id, buf_slice(&tx->vote));

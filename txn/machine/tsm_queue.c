@@ -50,6 +50,7 @@ void txn__tx_free(struct tsm *t, struct tx *tx)
 		HASH_DELETE(hh, t->txs, tx);
 	txn__command_drop(t, &tx->command);
 	buf_release(&tx->vote);
+	txn__part_release(&tx->part);
 	mem_free(tx);
 }
 

@@ -1,6 +1,7 @@
 /* Local reads: the driver has made sure that this replica's state is current. A read meets the
  * locks of transactions that may have been decided already (X and I), so it waits for them; and
  * when that takes long it is proposed and stands in line for its S locks as any command does. */
+#include "txn/machine/tsm_ahead.h"
 #include "txn/machine/tsm_horizon.h"
 #include "txn/machine/tsm_subscribed.h"
 
@@ -57,7 +58,8 @@ struct tx *txn__read_blocker(struct tsm *t)
 }
 
 /* t->part is its part. True: answered, or parked. */
-static bool try_read(struct tsm *t, uint64_t token, struct slice part, struct tx **blocker)
+static bool try_read(struct tsm *t, uint64_t token, struct slice part, bool may_read_ahead,
+		     struct tx **blocker)
 {
 	int status = ERR_WRONG_SHARD;
 
@@ -71,9 +73,10 @@ static bool try_read(struct tsm *t, uint64_t token, struct slice part, struct tx
 		return true;
 	}
 	*blocker = txn__read_blocker(t);
-	if (*blocker)
+	if (!*blocker)
+		(void)txn__evaluate_read(t);
+	else if (!may_read_ahead || !txn__read_ahead(t))
 		return false;
-	(void)txn__evaluate_read(t);
 	txn__changes_drop(t);
 	if (t->err == ERR_NOMEM) { /* the read's trouble, not the machine's: nothing was changed */
 		t->err = 0;
@@ -144,11 +147,11 @@ void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns)
 	if (now_ns > t->now_ns)
 		t->now_ns = now_ns;
 	if (!read_otherwise(t, token, part))
-		txn__read_begin(t, token, part);
+		txn__read_begin(t, token, part, t->ahead.is_allowed);
 	txn__parked_examine(t);
 }
 
-void txn__read_begin(struct tsm *t, uint64_t token, struct slice part)
+void txn__read_begin(struct tsm *t, uint64_t token, struct slice part, bool may_read_ahead)
 {
 	struct tx *blocker = NULL;
 	struct reading *r;
@@ -161,7 +164,7 @@ void txn__read_begin(struct tsm *t, uint64_t token, struct slice part)
 		txn__read_refuse(t, token, ERR_TOO_BIG);
 		return;
 	}
-	if (try_read(t, token, part, &blocker))
+	if (try_read(t, token, part, may_read_ahead, &blocker))
 		return;
 	if (!t->leading) {
 		txn__read_refuse(t, token, ERR_NOT_LEADER);
@@ -169,6 +172,7 @@ void txn__read_begin(struct tsm *t, uint64_t token, struct slice part)
 	}
 	r = mem_must_alloc(sizeof(*r));
 	r->token = token;
+	r->may_read_ahead = may_read_ahead;
 	if (buf_set(&r->part, part) != 0) {
 		mem_free(r);
 		txn__read_refuse(t, token, ERR_NOMEM);
@@ -195,7 +199,7 @@ static void reading_retry(struct tsm *t, struct reading *r)
 	bool decoded = txn__decode_part(t, buf_slice(&r->part));
 
 	CHECK(decoded && !r->blocker);
-	if (try_read(t, r->token, buf_slice(&r->part), &blocker)) {
+	if (try_read(t, r->token, buf_slice(&r->part), r->may_read_ahead, &blocker)) {
 		reading_free(t, r);
 		return;
 	}

@@ -1,5 +1,6 @@
 /* The values of DATA, as they are stored. README.md describes lost blocks. */
 #include "base/bytes.h"
+#include "txn/machine/tsm_ahead.h"
 #include "txn/machine/tsm_internal.h"
 
 #define HEADER_SIZE 16u	  /* of a stored value: version be64 | timestamp be64 */
@@ -67,6 +68,10 @@ int txn__get(struct tsm *t, struct slice key, uint64_t *version, struct slice *v
 	*version = 0;
 	*value = (struct slice){0};
 	err = txn__data_get(t, key, &t->value);
+	if (t->ahead.is_on && (err = txn__apply_decided(t, key, err, &t->value)) == ERR_BUSY) {
+		t->ahead.has_failed = true; /* the reply is dropped */
+		err = ERR_NOT_FOUND;
+	}
 	if (err == ERR_NOT_FOUND)
 		return err;
 	if (!err) {

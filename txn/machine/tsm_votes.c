@@ -135,7 +135,7 @@ void txn__lazy_flush(struct tsm *t, struct lazy *l, enum command_kind kind)
 		return;
 	txn__enc_ids(&b, kind, l);
 	l->count = 0;
-	txn__propose(t, &b);
+	txn__propose_or_wait(t, &b, true);
 }
 
 /* Nobody waits for these: many share one command. */

@@ -40,7 +40,8 @@ enum kv_level_source {
 	X(NEAR_STRIPES, 8, MARK, "version 3 of the file system")                                   \
 	X(READER_HOLDS, 9, MARK, "locks and open files of read-only keys")                         \
 	X(RESERVATIONS, 9, MARK, "reservations and read-only transactions")                        \
-	X(LOST_WRITES, 9, MARK, "a salvage")
+	X(LOST_WRITES, 9, MARK, "a salvage")                                                       \
+	X(STAGED_COMMITS, 9, MARK, "commits in one round")
 
 #define X(name, level, source, text) KV_FEATURE_##name,
 enum kv_feature { KV_FEATURES(X) KV_FEATURE_COUNT };

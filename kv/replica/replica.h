@@ -74,6 +74,8 @@ struct kv_replica_io {
 	bool (*log_can_take)(void *ctx, uint64_t bytes); /* reserve and all */
 	/* 0, and @bytes count as spent; ERR_BUSY: ask again soon; ERR_NOSPACE. Of any group. */
 	int (*admit)(void *ctx, uint32_t group, enum kv_need need, uint64_t bytes);
+	/* For tsm_request_stage: the number of groups, or 0 below its level. May be NULL. */
+	uint32_t (*staging_groups)(void *ctx);
 	/* As tsm_command_judge. May be NULL. */
 	int (*judge_quota)(void *ctx, struct slice command, uint32_t *verdict);
 	/* May be NULL: then the wall clock and all stamps count. It may only look at @r.

@@ -170,6 +170,8 @@ static void make_request(struct fuzz_in *in, struct buf *out)
 		fuzz_txn_part(in, &parts[i].body, true);
 	}
 	tsm_request_encode(&q, out);
+	if (q.age % 2 == 0)
+		tsm_request_stage(out->data, out->len, GROUPS_MAX);
 	for (uint32_t i = 0; i < q.part_count; i++)
 		buf_release(&parts[i].body);
 }
@@ -183,6 +185,7 @@ static void make_prepare(struct fuzz_in *in, struct buf *out)
 	c.coordinator = how & 3;
 	c.age = how >> 2;
 	c.lock_only = (how & 0x80) != 0;
+	c.staged = !c.lock_only && how & 0x20;
 	c.lock = !c.lock_only && how & 0x40 ? 1 + (how & 3) : 0;
 	fuzz_txn_part(in, &part, true);
 	c.body = buf_slice(&part);
@@ -309,7 +312,10 @@ void fuzz_txn_command(struct fuzz_in *in, struct buf *out)
 		txn__enc_drop(out, how & 15, how >> 4);
 		break;
 	default:
-		txn__enc_own(out, id);
+		if (how & 1)
+			txn__enc_resolve(out, id, how >> 3, how >> 1 & 3);
+		else
+			txn__enc_own(out, id);
 	}
 }
 
@@ -325,6 +331,7 @@ void fuzz_txn_message(struct fuzz_in *in, struct buf *out)
 	m.age = how >> 3;
 	m.pieces = how >> 6;
 	m.lock_only = (how & 0x80) != 0;
+	m.staged = m.kind <= MSG_VOTE && !m.lock_only && how & 0x20;
 	m.lock = !m.lock_only && how & 0x40 ? 1 : 0;
 	m.id = make_id(in, false);
 	m.why = ERR_DEADLOCK;
@@ -333,7 +340,7 @@ void fuzz_txn_message(struct fuzz_in *in, struct buf *out)
 				 .victim_age = how >> 2, .victim_group = how >> 2 & 3};
 	if (m.kind == MSG_PREPARE)
 		fuzz_txn_part(in, &body, true);
-	if (m.kind == MSG_VOTE)
+	if (m.kind == MSG_VOTE || m.kind == MSG_RESOLVED)
 		make_reply(in, &body);
 	m.body = buf_slice(&body);
 	txn__enc_message(out, &m);

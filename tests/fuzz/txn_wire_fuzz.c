@@ -45,6 +45,7 @@ static void encode_command(const struct command *c, struct buf *out)
 	switch (c->kind) {
 	case CMD_REQUEST:
 		encode_request(c, out);
+		out->data[0] |= c->staged ? KIND_STAGED : 0;
 		break;
 	case CMD_CANCEL:
 		txn__enc_cancel(out, c->id, c->why, c->notify);
@@ -60,6 +61,9 @@ static void encode_command(const struct command *c, struct buf *out)
 		break;
 	case CMD_OUTCOME:
 		txn__enc_outcome(out, c->id, c->commit, c->stamp, c->coordinator);
+		break;
+	case CMD_RESOLVE:
+		txn__enc_resolve(out, c->id, c->stamp, c->coordinator);
 		break;
 	case CMD_FORGET:
 	case CMD_END:

@@ -57,6 +57,13 @@ static bool log_busy(void *ctx)
 	return m->busy;
 }
 
+static uint32_t staging_groups(void *ctx)
+{
+	const struct krf_member *m = ctx;
+
+	return m->f->stages ? GROUPS_MAX : 0;
+}
+
 static bool log_slow(void *ctx)
 {
 	const struct krf_member *m = ctx;
@@ -192,6 +199,7 @@ static const struct kv_replica_io io = {
 	.log_busy = log_busy,
 	.log_slow = log_slow,
 	.admit = admit,
+	.staging_groups = staging_groups,
 	.log_can_take = log_can_take,
 	.log_read = log_read,
 	.log_truncate = log_truncate,

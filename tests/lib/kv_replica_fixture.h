@@ -75,6 +75,7 @@ struct krf {
 	uint32_t count;
 	uint64_t now_ns, last_call, sequence, retain_bytes;
 	bool others; /* there are other groups, which hear nothing: the test speaks for them */
+	bool stages; /* requests over several groups */
 	bool no_batching, no_pipelining, no_stable_leader; /* for members that start from now on */
 	uint64_t grants_max;
 	uint32_t full_group; /* of the others; 0: none */

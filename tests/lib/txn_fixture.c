@@ -70,6 +70,7 @@ void txf_config_default(struct txf_config *c)
 				 .delay_ns_max = 100 * NS_PER_US,
 				 .log_ns_min = 200 * NS_PER_US,
 				 .log_ns_max = 200 * NS_PER_US,
+				 .staged = 1000,
 				 .limit_ns = 600 * NS_PER_S};
 }
 
@@ -91,6 +92,7 @@ void txf_config_faulty(struct txf_config *c, uint64_t seed)
 	c->restart = (unsigned)txf_below(&f, 3) * 3;
 	c->late = (unsigned)txf_below(&f, 3) * 50;
 	c->snapshot = (unsigned)txf_below(&f, 3) * 3;
+	c->staged = (unsigned[]){0, 500, 1000, 1000}[txf_below(&f, 4)];
 }
 
 /* ---- events ---- */
@@ -485,6 +487,8 @@ static void command_arrives(struct txf *f, const struct txf_event *e)
 			return;
 		CHECK_U64_EQ(client, call->client);
 		CHECK_U64_EQ(sequence, call->sequence);
+		if (txf_chance(f, f->cfg.staged))
+			tsm_request_stage(e->bytes.data, e->bytes.len, f->cfg.groups);
 		propose(g, buf_slice(&e->bytes));
 		tsm_request_proposed(t, buf_slice(&e->bytes), f->now_ns);
 	}

@@ -38,6 +38,7 @@ struct txf_config {
 	unsigned leader_loss; /* of 1000 steps */
 	unsigned restart;     /* of 1000 steps */
 	unsigned snapshot;    /* of 1000 steps: a follower gets another's store */
+	unsigned staged;      /* of 1000 proposals of a request */
 	uint64_t limit_ns;    /* no test takes longer than this (virtual) */
 };
 

@@ -12,7 +12,7 @@ SIM_WRAP := wal__damaged kv_roster_add_group engine_space space_plan space_settl
 	pthread_cond_signal malloc_trim clock_gettime mkdir paxos_start paxos_free paxos_step tsm_end_entry \
 	tsm_request_encode reservations_examine tsm_command_commit txn__reply txn__client_close getpid fopen \
 	kv__lease_open kv__lease_leave kv__lease_answer kv__read kv_news_decode known_trim \
-	txn__store_put txn__store_del txn__carry_out txn__single_run txn__history_keep \
+	txn__store_put txn__store_del txn__carry_out txn__decided txn__single_run txn__history_keep \
 	kv__snap_survey kv_lessor_admit kv_lessor_settle kv_lessor_grant kv__send_news \
 	tsm_begin_entry engine_put engine_del net_listen datadir_write datadir_identity_update kv__installed_write \
 	engine__tally_verify engine__reader_open \

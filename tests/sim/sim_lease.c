@@ -1,6 +1,7 @@
 /* "While a holder may use a key from memory, nobody can see another value of it." The truth is what
- * the foremost replica of each group has applied. A holder's memory is compared with it whenever
- * either changes and at each answer, so a stale key is found even if nobody reads it. */
+ * the foremost replica of each group has applied, and then what coordinators have decided. A holder's
+ * memory is compared with it whenever either changes and at each answer, so a stale key is found even
+ * if nobody reads it. */
 #include "tests/sim/sim_lease.h"
 
 #include <inttypes.h>
@@ -10,11 +11,14 @@
 #include "fs/format.h"
 #include "kv/client/client_internal.h"
 #include "kv/engine/engine_layer.h"
+#include "tests/sim/faults/sim_attack.h"
 #include "tests/sim/faults/sim_lease_blows.h"
 #include "tests/sim/sim_cluster.h"
+#include "tests/sim/sim_decided.h"
 #include "tests/sim/sim_moments.h"
 #include "tests/sim/sim_places.h"
 #include "tests/sim/workloads/sim_tenant.h"
+#include "txn/machine/tsm_ahead.h"
 #include "txn/machine/tsm_internal.h"
 
 #define HOLDERS_MAX 8u
@@ -113,6 +117,30 @@ static struct engine_layer *truth(void)
 	return layer;
 }
 
+static struct engine_layer *applied_state(void)
+{
+	static struct engine_layer *layer;
+
+	if (!layer)
+		layer = engine_layer_new();
+	return layer;
+}
+
+static void update_truth(struct slice key)
+{
+	struct engine_pos pos = {.key = key};
+	const struct engine_node *n = engine_layer_find(applied_state(), pos);
+	struct buf stored = BUF_INIT;
+
+	if (n && !n->deleted)
+		buf_add_slice(&stored, engine_node_value(n));
+	sim_decided_apply(key, &stored);
+	buf_must(&stored);
+	engine_node_free(
+		engine_layer_add(truth(), engine_node_new(pos, buf_slice(&stored), stored.len == 0)));
+	buf_release(&stored);
+}
+
 /* The first key that exists in [@n, @to), or NULL. */
 static const struct engine_node *present(const struct engine_node *n, struct slice to)
 {
@@ -193,7 +221,8 @@ static void written(const struct tsm *t, struct slice key, struct slice stored, 
 
 	if (!is_foremost(t) || !kv_lease_key(key, &object))
 		return;
-	engine_node_free(engine_layer_add(truth(), engine_node_new(pos, stored, deleted)));
+	engine_node_free(engine_layer_add(applied_state(), engine_node_new(pos, stored, deleted)));
+	update_truth(key);
 	for (struct sim_holder *h = sim_holder_next(NULL); h; h = sim_holder_next(h))
 		compare(h, t->cfg.group, key, "when a write is applied");
 }
@@ -240,29 +269,46 @@ static void must_be_unknown(uint32_t group, struct slice key)
 
 	for (struct sim_holder *h = sim_holder_next(NULL); h; h = sim_holder_next(h))
 		if (sim_holder_holds(h, group) && known_get(&h->client->known, group, key, &v))
-			stale(h->proc, key, "when another group commits its change");
+			stale(h->proc, key, "when its change commits");
 }
 
-/* The caller may hear of a commit before the participants apply it. */
-static void committed(const struct coord *c)
+/* The caller may hear of a commit before any group applies it. */
+static void committed(const struct coord *c, uint64_t stamp)
 {
-	for (uint32_t i = 1; i < c->part_count; i++) {
-		struct part p = {0};
+	uint64_t object;
 
-		CHECK(txn__part_decode(&p, c->parts[i].body) == 0);
-		for (uint32_t k = 0; k < p.mut_count; k++)
-			if (p.muts[k].to.len == 0 && !txn_mut_is_late(&p.muts[k]))
-				must_be_unknown(c->parts[i].group, p.muts[k].key);
-		txn__part_release(&p);
+	if (!sim_decided_is_new(c->id.client, c->id.sequence))
+		return;
+	for (const struct part_ref *r = c->parts; r < c->parts + c->part_count; r++) {
+		const struct part *p = sim_decided_add(r->group, stamp, r->body);
+
+		for (const struct txn_mut *u = p->muts; u && u < p->muts + p->mut_count; u++) {
+			if (u->to.len > 0 || !kv_lease_key(u->key, &object))
+				continue;
+			if (!txn_mut_is_late(u))
+				must_be_unknown(r->group, u->key);
+			update_truth(u->key);
+		}
 	}
 	sim_blow_on_commit(c->id.client, c->parts[0].group);
+}
+
+SIM_WRAP(void, txn__decided, (struct tsm *t, struct tx *tx, uint64_t stamp))
+{
+	if (tx->role == TX_COORDINATOR) {
+		committed(txn__coord_find(t, tx->id), stamp);
+		sim_attack_on_answer();
+	}
+	__real_txn__decided(t, tx, stamp);
 }
 
 SIM_WRAP(void, txn__carry_out, (struct tsm *t, uint64_t stamp))
 {
 	for (const struct coord *c = t->coords; c && is_foremost(t); c = c->hh.next)
 		if (c->state == COORD_PREPARING && c->stamp == stamp)
-			committed(c);
+			committed(c, stamp);
+	if (is_foremost(t))
+		sim_decided_remove(t->cfg.group, stamp, &t->part);
 	__real_txn__carry_out(t, stamp);
 }
 

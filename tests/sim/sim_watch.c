@@ -23,6 +23,7 @@
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_moments.h"
 #include "tests/sim/sim_places.h"
+#include "tests/sim/workloads/sim_fs.h"
 #include "tests/sim/workloads/sim_tenant.h"
 #include "tests/sim/world/sim_disk.h"
 #include "tests/sim/world/sim_internal.h"
@@ -470,6 +471,7 @@ int __wrap_tsm_end_entry(struct tsm *t)
 	tsm_audit(t);
 	if (!err)
 		sim_lease_on_entry(t);
+	sim_fs_on_entry(t);
 	sim_moments_on_entry(t);
 	sim_rescue_on_entry(t);
 	sim_attack_on_entry(t);

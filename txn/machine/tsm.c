@@ -331,6 +331,9 @@ static void dispatch(struct tsm *t, struct slice bytes, const struct command *c)
 	case CMD_PREPARE:
 		txn__on_prepare(t, bytes, c);
 		break;
+	case CMD_RESOLVE:
+		txn__on_resolve(t, c);
+		break;
 	case CMD_OUTCOME:
 		txn__on_outcome(t, c);
 		break;
@@ -597,6 +600,7 @@ void tsm_tick(struct tsm *t, uint64_t now_ns)
 		return;
 	t->deadline_ns = UINT64_MAX;
 	txn__coord_tick(t);
+	txn__reads_examine(t);
 	txn__participant_tick(t);
 	txn__shares_tick(t);
 	txn__pins_tick(t);
@@ -625,12 +629,14 @@ int tsm_message(struct tsm *t, struct slice bytes, uint64_t now_ns)
 		return 0;
 	switch (m.kind) {
 	case MSG_VOTE:
+	case MSG_RESOLVED:
 	case MSG_ASK:
 	case MSG_ACK:
 	case MSG_CANCEL:
 		txn__coord_message(t, &m);
 		break;
 	case MSG_PREPARE:
+	case MSG_RESOLVE:
 	case MSG_DECISION:
 	case MSG_END:
 		if (!txn__share_decision(t, &m))

@@ -79,6 +79,8 @@ static void audit_coords(const struct tsm *t)
 		CHECK(c->state != COORD_LOCKED || (c->lock_only && !c->own->waiting));
 		CHECK(c->state != COORD_PROPOSED || t->leading);
 		CHECK(!c->own || c->own->role == TX_COORDINATOR);
+		CHECK(c->role == ROLE_HEIR || c->stages);
+		CHECK(!c->own || !c->own->decided || c->role == ROLE_ANSWERED);
 		CHECK(c->part_count > 0 && c->parts[0].group == t->cfg.group);
 	}
 }

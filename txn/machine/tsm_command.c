@@ -22,6 +22,17 @@ static struct txn_id dec_id(struct dec *d)
 	return txn_id_of(client, dec_u64(d));
 }
 
+/* Only the kinds @a and @b may be staged. */
+static unsigned dec_kind(struct dec *d, unsigned last, unsigned a, unsigned b, bool *staged)
+{
+	uint64_t kind = dec_u64(d);
+
+	*staged = kind == (KIND_STAGED | a) || kind == (KIND_STAGED | b);
+	if (kind > last && !*staged)
+		dec_fail(d);
+	return d->err ? 0 : (unsigned)kind & ~KIND_STAGED;
+}
+
 static int dec_why(struct dec *d)
 {
 	return -(int)dec_u64_max(d, WHY_MAX);
@@ -97,7 +108,7 @@ static void dec_request(struct dec *d, struct command *c)
 		dec_fail(d);
 	if (c->id.client == 0 && (c->part_count != 1 || c->lock_only || c->lock))
 		dec_fail(d);
-	if (c->lock_only && c->lock)
+	if ((c->lock_only && c->lock) || (c->staged && (c->lock_only || c->part_count < 2)))
 		dec_fail(d);
 }
 
@@ -283,7 +294,7 @@ bool tsm_command_awaits(struct slice command)
 
 void txn__enc_prepare(struct buf *b, const struct command *c)
 {
-	enc_u64(b, CMD_PREPARE);
+	enc_u64(b, CMD_PREPARE | (c->staged ? KIND_STAGED : 0));
 	enc_id(b, c->id);
 	enc_u64(b, c->coordinator);
 	enc_u64(b, c->age);
@@ -310,6 +321,14 @@ void txn__enc_outcome(struct buf *b, struct txn_id id, bool commit, uint64_t sta
 	enc_u64(b, CMD_OUTCOME);
 	enc_id(b, id);
 	enc_bool(b, commit);
+	enc_u64(b, stamp);
+	enc_u64(b, coordinator);
+}
+
+void txn__enc_resolve(struct buf *b, struct txn_id id, uint64_t stamp, uint32_t coordinator)
+{
+	enc_u64(b, CMD_RESOLVE);
+	enc_id(b, id);
 	enc_u64(b, stamp);
 	enc_u64(b, coordinator);
 }
@@ -364,8 +383,8 @@ static void dec_cancel(struct dec *d, struct command *c)
 static void dec_decision(struct dec *d, struct command *c)
 {
 	c->id = dec_id(d);
-	c->commit = dec_bool(d);
-	c->stamp = dec_u64(d);
+	c->commit = c->kind != CMD_RESOLVE && dec_bool(d);
+	c->stamp = dec_u64_max(d, c->kind == CMD_RESOLVE ? TSM_STAMP_MAX : UINT64_MAX);
 	if (c->kind == CMD_DECIDE)
 		c->body = dec_bytes(d, REPLY_LEN_MAX);
 	else
@@ -392,6 +411,7 @@ static void dec_fields(struct dec *d, struct command *c)
 		break;
 	case CMD_OUTCOME:
 	case CMD_DECIDE:
+	case CMD_RESOLVE:
 		dec_decision(d, c);
 		break;
 	case CMD_FORGET:
@@ -432,7 +452,7 @@ int txn__command_decode(struct slice bytes, struct command *c)
 	memset(c, 0, offsetof(struct command, parts));
 	c->part_count = c->id_count = 0;
 	dec_init(&d, bytes);
-	c->kind = (enum command_kind)dec_u64_max(&d, CMD_LAST);
+	c->kind = dec_kind(&d, CMD_LAST, CMD_REQUEST, CMD_PREPARE, &c->staged);
 	if (c->kind == 0 || bytes.len > COMMAND_SIZE_MAX)
 		dec_fail(&d);
 	if (!d.err)
@@ -445,7 +465,7 @@ int txn__command_kind(struct slice bytes)
 	struct dec d;
 
 	dec_init(&d, bytes);
-	return (int)dec_u64_max(&d, CMD_LAST);
+	return (int)dec_kind(&d, CMD_LAST, CMD_REQUEST, CMD_PREPARE, &(bool){false});
 }
 
 /* ---- what the driver asks about a command ---- */
@@ -495,7 +515,7 @@ int tsm_request_check(struct slice command, uint64_t *client, uint64_t *sequence
 		return err;
 	if (c.kind == CMD_REQUEST && c.id.client == 0 && (c.id.sequence & TSM_READ_SEQ_BIT))
 		return ERR_PROTO; /* it would answer a read */
-	if (misuses_claims(&c))
+	if (c.staged || misuses_claims(&c))
 		return ERR_PROTO;
 	if (c.kind == CMD_PIN &&
 	    (c.pin.op == TSM_PIN_SWEEP || c.pin.op == TSM_PIN_SHORT || c.pin.sequence == 0))
@@ -660,7 +680,7 @@ static void dec_probe(struct dec *d, struct probe *p)
 void txn__enc_message(struct buf *b, const struct message *m)
 {
 	CHECK(m->kind >= MSG_PREPARE && m->kind <= MSG_LAST);
-	enc_u64(b, m->kind);
+	enc_u64(b, m->kind | (m->staged ? KIND_STAGED : 0));
 	enc_u64(b, m->from);
 	enc_id(b, m->id);
 	switch (m->kind) {
@@ -671,6 +691,13 @@ void txn__enc_message(struct buf *b, const struct message *m)
 		enc_bytes(b, m->body);
 		break;
 	case MSG_VOTE:
+		enc_bytes(b, m->body);
+		if (m->staged)
+			enc_u64(b, m->stamp);
+		break;
+	case MSG_RESOLVE:
+	case MSG_RESOLVED:
+		enc_u64(b, m->stamp);
 		enc_bytes(b, m->body);
 		break;
 	case MSG_DECISION:
@@ -704,6 +731,12 @@ static void dec_message_fields(struct dec *d, struct message *m)
 		break;
 	case MSG_VOTE:
 		m->body = dec_bytes(d, FRAME_SIZE_MAX);
+		m->stamp = m->staged ? dec_u64(d) : 0;
+		break;
+	case MSG_RESOLVE:
+	case MSG_RESOLVED:
+		m->stamp = dec_u64_max(d, TSM_STAMP_MAX);
+		m->body = dec_bytes(d, FRAME_SIZE_MAX);
 		break;
 	case MSG_DECISION:
 		m->commit = dec_bool(d);
@@ -733,7 +766,7 @@ int txn__message_decode(struct slice bytes, struct message *m)
 
 	*m = (struct message){0};
 	dec_init(&d, bytes);
-	m->kind = (enum message_kind)dec_u64_max(&d, MSG_LAST);
+	m->kind = dec_kind(&d, MSG_LAST, MSG_PREPARE, MSG_VOTE, &m->staged);
 	m->from = (uint32_t)dec_u64_max(&d, GROUPS_MAX - 1);
 	m->id = dec_id(&d);
 	if (m->kind == 0 || m->id.client == 0)

@@ -30,8 +30,12 @@ enum command_kind {
 	CMD_MOVE,
 	CMD_CLAIM,
 	CMD_RELEASE,
-	CMD_LAST = CMD_RELEASE,
+	CMD_RESOLVE,
+	CMD_LAST = CMD_RESOLVE,
 };
+
+constexpr uint32_t KIND_STAGED = 32; /* level 9: a flag in the kind of REQUEST, PREPARE and VOTE */
+static_assert(CMD_LAST < KIND_STAGED && (KIND_STAGED | CMD_PREPARE) < 40, "40 is the CHECK of kv/");
 
 struct request_part {
 	uint32_t group;
@@ -42,7 +46,7 @@ struct request_part {
 struct command { /* decoded; which fields count depends on the kind */
 	enum command_kind kind;
 	struct txn_id id;
-	bool lock_only, commit;
+	bool lock_only, staged, commit;
 	uint64_t mark, age, lock, stamp, number;
 	uint64_t whole;	 /* PIECE: the sequence of its large commit */
 	uint32_t pieces; /* STEP */
@@ -65,6 +69,7 @@ int txn__command_kind(struct slice bytes);			/* 0 when malformed */
 void txn__enc_prepare(struct buf *b, const struct command *c);
 void txn__enc_outcome(struct buf *b, struct txn_id id, bool commit, uint64_t stamp,
 		      uint32_t coordinator);
+void txn__enc_resolve(struct buf *b, struct txn_id id, uint64_t stamp, uint32_t coordinator);
 void txn__enc_ids(struct buf *b, enum command_kind kind, const struct lazy *l);
 void txn__enc_decide(struct buf *b, struct txn_id id, bool commit, uint64_t stamp,
 		     struct slice reply);
@@ -84,7 +89,9 @@ enum message_kind {
 	MSG_PROBE,     /* to the coordinator of `id` */
 	MSG_PROBE_ON,  /* to a participant of `id` that has not voted */
 	MSG_CANCEL,    /* to the coordinator of `id`: it is the victim */
-	MSG_LAST = MSG_CANCEL,
+	MSG_RESOLVE,   /* stamp: of the staged record */
+	MSG_RESOLVED,  /* stamp: of the commit, if the sender has carried it out; else 0 */
+	MSG_LAST = MSG_RESOLVED,
 };
 
 struct probe {
@@ -102,10 +109,11 @@ struct message {
 	uint32_t from;
 	struct txn_id id;
 	bool commit, lock_only;
+	bool staged; /* PREPARE; VOTE, whose stamp then is the sender's fence */
 	uint64_t stamp, age, lock;
 	uint32_t pieces; /* DECISION: that the group has of a large commit */
 	int why;
-	struct slice body; /* PREPARE: the part, VOTE: the reply */
+	struct slice body; /* PREPARE: the part, VOTE and RESOLVED: the reply */
 	struct probe probe;
 };
 

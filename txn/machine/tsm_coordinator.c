@@ -96,6 +96,7 @@ struct coord *txn__coord_keep(struct tsm *t, struct coord *c, struct slice bytes
 	c->age = cmd.age;
 	c->lock = cmd.lock;
 	c->lock_only = cmd.lock_only;
+	c->stages = cmd.staged;
 	c->home = cmd.home;
 	c->part_count = cmd.part_count;
 	if (!c->parts)
@@ -114,6 +115,17 @@ static void send_aborts(struct tsm *t, const struct coord *c)
 {
 	for (uint32_t i = 1; i < c->part_count; i++)
 		txn__decision_send(t, c->parts[i].group, c->id, false, 0);
+}
+
+/* A staged record may outlast its client's mark or CLOSE, and nothing would drop that reply. */
+static void finish(struct tsm *t, const struct coord *c, struct slice reply)
+{
+	const struct client *cl = txn__client_find(t, c->id.client);
+
+	if (c->stages && (txn__client_closed(t, c->id.client) || (cl && c->id.sequence <= cl->mark)))
+		txn__reply(t, c->id, reply);
+	else
+		txn__finish(t, c->id, c->home, reply);
 }
 
 static void own_end(struct tsm *t, struct coord *c)
@@ -145,7 +157,7 @@ void txn__coord_abort(struct tsm *t, struct coord *c, struct slice reply)
 	struct txn_id lock = txn_id_of(c->id.client, c->lock);
 
 	CHECK(c->state == COORD_PREPARING || c->state == COORD_OPEN);
-	txn__finish(t, c->id, c->home, reply);
+	finish(t, c, reply);
 	send_aborts(t, c);
 	own_end(t, c);
 	record_del(t, c->id);
@@ -203,10 +215,11 @@ static void commit(struct tsm *t, struct coord *c, uint64_t stamp, struct slice 
 	CHECK(decoded);
 	c->stamp = stamp > c->own->stamp ? stamp : c->own->stamp;
 	txn__carry_out(t, c->stamp);
-	txn__finish(t, c->id, c->home, reply);
+	finish(t, c, reply);
 	own_end(t, c);
 	for (uint32_t i = 1; i < c->part_count; i++)
-		txn__decision_send(t, c->parts[i].group, c->id, true, c->stamp);
+		if (c->role != ROLE_ANSWERED || !c->parts[i].writes)
+			txn__decision_send(t, c->parts[i].group, c->id, true, c->stamp);
 	if (others_write(c)) {
 		txn__command_drop(t, &c->command); /* as after a restart */
 		c->state = COORD_COMMITTED;
@@ -215,6 +228,8 @@ static void commit(struct tsm *t, struct coord *c, uint64_t stamp, struct slice 
 		c->tries = 0;
 		txn__look_soon(t);
 		record_put(t, c);
+		if (t->leading)
+			txn__end_if_acked(t, c);
 	} else {
 		record_del(t, c->id);
 		txn__coord_free(t, c);
@@ -230,6 +245,8 @@ void txn__on_decide(struct tsm *t, const struct command *cmd)
 
 	if (!c || c->state != COORD_PREPARING)
 		return; /* decided before: the first decision counts */
+	if (!cmd->commit && txn__is_staged(c) && cmd->stamp != c->own->stamp)
+		return; /* from before the staging: the origin may have answered since */
 	if (!cmd->commit)
 		txn__coord_abort(t, c, txn__park_by_vote(t, c->id, cmd->body));
 	else if (!c->own || c->own->waiting)
@@ -271,6 +288,10 @@ void txn__coord_own_run(struct tsm *t, struct tx *tx)
 		return;
 	}
 	record_put(t, c);
+	if (c->stages && t->leading) {
+		c->role = ROLE_ORIGIN;
+		c->deciding = false; /* an earlier abort no longer counts */
+	}
 	txn__coord_progress(t, c);
 }
 

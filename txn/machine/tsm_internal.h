@@ -12,7 +12,7 @@
  *   tsm_queue.c        waiting commands
  *   tsm_clients.c      marks, closed clients, replies
  *   tsm_request.c      requests, CANCEL, CLOSE, FLOOR
- *   tsm_participant.c  two-phase commit: PREPARE, OUTCOME, FORGET
+ *   tsm_participant.c  two-phase commit: PREPARE, RESOLVE, OUTCOME, FORGET
  *   tsm_coordinator.c  two-phase commit: the coordinator's record, DECIDE, END
  *   tsm_votes.c        two-phase commit: the coordinator's leader
  *   tsm_large.c        large commits, the coordinator's side: BEGIN, COMMIT
@@ -145,6 +145,7 @@ struct tx { /* a part that waits for its locks, or holds them (is prepared) */
 	enum tx_role role;
 	bool waiting; /* else prepared */
 	bool lock_only, writes;
+	bool staged; /* PARTICIPANT: its coordinator may answer before DECIDE */
 	uint32_t coordinator;
 	uint64_t age, stamp;
 	uint64_t lock; /* sequence of the lock transaction whose locks do not bar it; 0: none */
@@ -213,7 +214,14 @@ struct part_ref {
 	uint32_t pieces;   /* of a large commit */
 	/* leader */
 	bool voted, acked;
+	uint64_t fence; /* of its group at the vote; UINT64_MAX: the part is not staged */
 	struct buf reply;
+};
+
+enum coord_role { /* of the leader, for a staged record */
+	ROLE_HEIR,
+	ROLE_ORIGIN,   /* this reign has staged it */
+	ROLE_ANSWERED, /* and has told the client and the writers that it commits */
 };
 
 struct coord {
@@ -223,6 +231,7 @@ struct coord {
 	struct counted_slice command; /* the request */
 	uint64_t age, lock;
 	bool lock_only;
+	bool stages; /* once its own part is prepared */
 	struct slice home;
 	struct part_ref *parts; /* [0] is this group's own */
 	uint32_t part_count;
@@ -230,6 +239,9 @@ struct coord {
 	uint64_t stamp; /* of the commit */
 
 	/* leader */
+	enum coord_role role;
+	int given_up;	      /* staged: why somebody wants it aborted; or 0 */
+	uint64_t carried_out; /* heir: the stamp at which a participant has committed it; or 0 */
 	bool deciding; /* DECIDE is on its way through the log */
 	bool ending;
 	uint64_t due_ns;
@@ -240,6 +252,7 @@ struct outcome { /* of a participant that wrote: committed; kept until the coord
 	UT_hash_handle hh;
 	struct txn_id id;
 	uint32_t coordinator;
+	bool staged;	 /* then its record has stamp and vote */
 	bool ending;	 /* leader: its FORGET is on its way */
 	uint64_t due_ns; /* leader: next ACK; 0: not armed */
 	uint32_t tries;
@@ -360,6 +373,7 @@ struct tsm {
 	uint64_t last; /* the group's clock: largest stamp given */
 	bool last_dirty;
 	uint64_t floor; /* client ids below are closed */
+	uint64_t fence; /* the largest stamp of a staged record that an heir has asked about */
 	struct tx *txs;
 	struct tx_list waiting, candidates;
 	struct tx_list asking; /* prepared participants: a tick looks at no piece */
@@ -544,6 +558,7 @@ void txn__single_waits(struct tsm *t, struct slice command); /* from the queue *
 
 /* ---- tsm_participant.c ---- */
 void txn__on_prepare(struct tsm *t, struct slice bytes, const struct command *c);
+void txn__on_resolve(struct tsm *t, const struct command *c);
 void txn__on_outcome(struct tsm *t, const struct command *c);
 void txn__on_forget(struct tsm *t, const struct command *c);
 void txn__participant_run(struct tsm *t, struct tx *tx);

@@ -214,6 +214,7 @@ int txn__load(struct tsm *t)
 {
 	load_u64(t, "tc", &t->last);
 	load_u64(t, "tf", &t->floor);
+	load_u64(t, "tr", &t->fence);
 	load_u64(t, "tk", &t->claims.ever);
 	load_u64(t, "tb", &t->claims.bar_end);
 	txn__deleted_load(t);

@@ -1,6 +1,6 @@
 /* Two-phase commit, the participant's side. In the store: P | id -> PREPARED, stamp, the PREPARE
- * command; or OUTCOME, coordinator: committed, kept until the coordinator says END. An abort leaves
- * nothing. */
+ * command; or OUTCOME, coordinator: committed, kept until the coordinator says END. The outcome of a
+ * staged part also has the commit's stamp and the vote. An abort leaves nothing. */
 #include "base/codec_head.h"
 #include "txn/machine/tsm_ahead.h"
 #include "txn/machine/tsm_internal.h"
@@ -40,6 +40,15 @@ void txn__vote_send(struct tsm *t, uint32_t to, struct txn_id id, struct slice r
 	struct message m = {.kind = MSG_VOTE, .id = id, .body = reply};
 
 	txn__send(t, to, &m);
+}
+
+static void vote_yes(struct tsm *t, const struct tx *tx)
+{
+	struct message m = {.kind = MSG_VOTE, .id = tx->id, .body = buf_slice(&tx->vote)};
+
+	m.staged = tx->staged;
+	m.stamp = t->fence;
+	txn__send(t, tx->coordinator, &m);
 }
 
 static void send_plain(struct tsm *t, uint32_t to, struct txn_id id, enum message_kind kind)
@@ -110,20 +119,37 @@ static void record_prepared(struct tsm *t, const struct tx *tx)
 	txn__store_put_tail(t, TXN_TABLE_TXN, txn__key_id(t, 'P', tx->id), tx->command.bytes);
 }
 
-static void record_outcome(struct tsm *t, const struct outcome *o)
+static void record_outcome(struct tsm *t, const struct tx *tx, uint64_t stamp)
 {
+	struct outcome *o = outcome_new(t, tx->id, tx->coordinator);
+
+	o->staged = tx->staged;
 	buf_reset(&t->enc);
 	enc_u64(&t->enc, RECORD_OUTCOME);
 	enc_u64(&t->enc, o->coordinator);
+	if (o->staged) {
+		enc_u64(&t->enc, stamp);
+		enc_bytes(&t->enc, buf_slice(&tx->vote));
+	}
 	txn__store_put(t, TXN_TABLE_TXN, txn__key_id(t, 'P', o->id), buf_slice(&t->enc));
+}
+
+/* CLOSE does not end a staged record. An heir would commit this part behind the back of whoever has got
+ * the client's file locks. */
+static int evaluate(struct tsm *t, const struct tx *tx, uint64_t stamp)
+{
+	if (!tx->staged || !txn__client_closed(t, tx->id.client))
+		return tx->lock_only ? txn__evaluate_nothing(t, stamp) : txn__evaluate_vote(t, stamp);
+	buf_reset(&t->reply);
+	txn__status_reply(&t->reply, ERR_SESSION);
+	return ERR_SESSION;
 }
 
 /* Its locks are free, t->part and t->wants are its own. */
 void txn__participant_run(struct tsm *t, struct tx *tx)
 {
 	uint64_t stamp = txn__stamp_next(t);
-	int status = tx->lock_only ? txn__evaluate_nothing(t, stamp)
-				   : txn__evaluate_vote(t, stamp);
+	int status = evaluate(t, tx, stamp);
 
 	CHECK(tx->role == TX_PARTICIPANT && !tx->waiting);
 	txn__changes_drop(t);
@@ -137,7 +163,7 @@ void txn__participant_run(struct tsm *t, struct tx *tx)
 	}
 	txn__prepared(t, tx, stamp);
 	record_prepared(t, tx);
-	txn__vote_send(t, tx->coordinator, tx->id, buf_slice(&tx->vote));
+	vote_yes(t, tx);
 }
 
 static struct tx *participant_new(struct tsm *t, struct slice bytes)
@@ -158,6 +184,7 @@ static struct tx *participant_new(struct tsm *t, struct slice bytes)
 	tx->age = c.age;
 	tx->lock = c.lock;
 	tx->lock_only = c.lock_only;
+	tx->staged = c.staged;
 	tx->body = c.body;
 	return tx;
 }
@@ -196,7 +223,7 @@ void txn__on_prepare(struct tsm *t, struct slice bytes, const struct command *c)
 		send_plain(t, c->coordinator, c->id, MSG_ACK);
 	} else if (tx) {
 		if (tx->role == TX_PARTICIPANT && !tx->waiting)
-			txn__vote_send(t, tx->coordinator, tx->id, buf_slice(&tx->vote));
+			vote_yes(t, tx);
 	} else if (c->coordinator == t->cfg.group || txn__coord_find(t, c->id)) {
 		return; /* nobody's */
 	} else if (txn__client_closed(t, c->id.client)) {
@@ -215,7 +242,7 @@ static void commit(struct tsm *t, struct tx *tx, uint64_t stamp)
 	CHECK(decoded && !tx->waiting);
 	if (tx->writes) {
 		txn__carry_out(t, stamp);
-		record_outcome(t, outcome_new(t, tx->id, tx->coordinator));
+		record_outcome(t, tx, stamp);
 		send_plain(t, tx->coordinator, tx->id, MSG_ACK);
 	} else {
 		txn__store_del(t, TXN_TABLE_TXN, txn__key_id(t, 'P', tx->id));
@@ -274,7 +301,68 @@ void txn__on_forget(struct tsm *t, const struct command *c)
 	}
 }
 
+/* ---- RESOLVE ---- */
+
+static void raise_fence(struct tsm *t, uint64_t stamp)
+{
+	txn__stamp_raise(t, stamp); /* so the next commits carry all coordinators past the fence */
+	if (stamp <= t->fence)
+		return;
+	t->fence = stamp;
+	buf_reset(&t->enc);
+	enc_u64(&t->enc, t->fence);
+	txn__store_put(t, TXN_TABLE_STATE, slice_str("tr"), buf_slice(&t->enc));
+}
+
+/* Fills in stamp and vote. The vote may be large, so only the store has it. */
+static void read_outcome(struct tsm *t, struct message *m)
+{
+	struct txn_store *s = t->cfg.store;
+	struct dec d;
+	int err;
+
+	buf_reset(&t->value);
+	err = s->get(s, TXN_TABLE_TXN, txn__key_id(t, 'P', m->id), &t->value);
+	dec_init(&d, buf_slice(&t->value));
+	(void)dec_u64(&d);
+	(void)dec_u64(&d);
+	m->stamp = dec_u64(&d);
+	m->body = dec_bytes(&d, TSM_VOTE_SIZE_MAX);
+	if (!buf_ok(&t->value))
+		txn__fail(t, ERR_NOMEM);
+	else if (err || dec_end(&d) != 0)
+		txn__fail(t, err && err != ERR_NOT_FOUND ? err : ERR_CORRUPT);
+}
+
+/* Behind the fence, no vote of this group lets the origin answer. So a refusal is final. */
+void txn__on_resolve(struct tsm *t, const struct command *c)
+{
+	struct message m = {.kind = MSG_RESOLVED, .id = c->id};
+	const struct outcome *o = outcome_find(t, c->id);
+	const struct tx *tx = txn__tx_find(t, c->id);
+
+	raise_fence(t, c->stamp);
+	buf_reset(&t->reply);
+	txn__status_reply(&t->reply, ERR_ABORTED);
+	if (o && o->staged && o->coordinator == c->coordinator)
+		read_outcome(t, &m);
+	else if (tx && tx->staged && !tx->waiting && tx->coordinator == c->coordinator)
+		m.body = buf_slice(&tx->vote);
+	else
+		m.body = buf_slice(&t->reply);
+	if (!t->err)
+		txn__send(t, c->coordinator, &m);
+}
+
 /* ---- messages to the leader ---- */
+
+static void on_resolve_message(struct tsm *t, const struct message *m)
+{
+	struct buf b = BUF_INIT;
+
+	txn__enc_resolve(&b, m->id, m->stamp, m->from);
+	txn__propose(t, &b);
+}
 
 static void on_prepare_message(struct tsm *t, const struct message *m)
 {
@@ -289,10 +377,11 @@ static void on_prepare_message(struct tsm *t, const struct message *m)
 	}
 	if (tx) {
 		if (tx->role == TX_PARTICIPANT && !tx->waiting)
-			txn__vote_send(t, tx->coordinator, tx->id, buf_slice(&tx->vote));
+			vote_yes(t, tx);
 		return;
 	}
 	c.lock_only = m->lock_only;
+	c.staged = m->staged;
 	c.body = m->body;
 	txn__enc_prepare(&b, &c);
 	buf_must(&b);
@@ -302,7 +391,7 @@ static void on_prepare_message(struct tsm *t, const struct message *m)
 	txn__propose_if_space(t, &b, space);
 }
 
-/* No log needs a vote against: the coordinator decides by the first vote that it gets. */
+/* No log needs a vote against: the coordinator decides by its first vote, and an heir ignores it. */
 bool tsm_prepare_refuse(struct slice command, uint32_t group, int status, struct buf *out,
 			uint32_t *to)
 {
@@ -357,6 +446,9 @@ void txn__participant_message(struct tsm *t, const struct message *m)
 	case MSG_PREPARE:
 		on_prepare_message(t, m);
 		break;
+	case MSG_RESOLVE:
+		on_resolve_message(t, m);
+		break;
 	case MSG_DECISION:
 		on_decision_message(t, m);
 		break;
@@ -394,7 +486,7 @@ void txn__participant_lead(struct tsm *t)
 		tx->decided = 0; /* a rescue may have undone the decision */
 		tx->tries = 0;
 		if (tx->role == TX_PARTICIPANT && !tx->waiting)
-			txn__vote_send(t, tx->coordinator, tx->id, buf_slice(&tx->vote));
+			vote_yes(t, tx);
 	}
 	TAILQ_FOREACH(tx, &t->waiting, link)
 		tx->due_ns = tx->since_ns = 0;
@@ -494,7 +586,11 @@ void txn__participant_load(struct tsm *t, struct slice record, struct txn_id id)
 	dec_init(&d, record);
 	kind = dec_u64(&d);
 	if (kind == RECORD_OUTCOME) {
-		(void)outcome_new(t, id, (uint32_t)dec_u64_max(&d, GROUPS_MAX - 1));
+		struct outcome *o = outcome_new(t, id, (uint32_t)dec_u64_max(&d, GROUPS_MAX - 1));
+
+		o->staged = dec_rest(&d).len > 0;
+		if (o->staged && (dec_u64(&d) == 0 || dec_bytes(&d, TSM_VOTE_SIZE_MAX).len == 0))
+			dec_fail(&d);
 		if (dec_end(&d) != 0)
 			txn__fail(t, ERR_CORRUPT);
 		return;

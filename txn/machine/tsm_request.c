@@ -1,5 +1,16 @@
 /* Requests of clients at execution, and what ends them early: CANCEL, CLOSE, FLOOR. */
-#include "txn/machine/tsm_internal.h"
+#include "txn/machine/tsm_coordinator_internal.h"
+
+/* An heir could never resolve a request that names a group which does not exist. */
+void tsm_request_stage(uint8_t *command, size_t len, uint32_t group_count)
+{
+	struct tsm_outline q;
+
+	if (len > 0 && command[0] == CMD_REQUEST && /* a small number is its own code */
+	    tsm_command_outline(slice_of(command, len), 0, &q) == 0 && q.part_count > 1 && q.writes &&
+	    !q.lock_only && q.last_group < group_count)
+		command[0] |= KIND_STAGED;
+}
 
 /* ---- may it be executed? ---- */
 
@@ -29,6 +40,8 @@ bool txn__client_admits(struct tsm *t, const struct command *c)
 
 	if (c->id.client == 0)
 		return true;
+	if (txn__is_staged(txn__coord_find(t, c->id)))
+		return false; /* it may commit, also after CLOSE: DECIDE answers */
 	if (txn__client_closed(t, c->id.client)) {
 		refuse(t, c->id, ERR_SESSION);
 		return false;
@@ -239,11 +252,13 @@ static void cancel_known(struct tsm *t, const struct command *c)
 void txn__on_cancel(struct tsm *t, const struct command *c)
 {
 	const struct tx *tx = txn__tx_find(t, c->id);
-	const struct coord *co = txn__coord_find(t, c->id);
+	struct coord *co = txn__coord_find(t, c->id);
 
 	if (tx && (tx->role == TX_PARTICIPANT || tx->role == TX_PIECE))
 		return;
-	if (txn__client_closed(t, c->id.client)) {
+	if (txn__is_staged(co)) {
+		txn__coord_give_up(t, co, c->why);
+	} else if (txn__client_closed(t, c->id.client)) {
 		/* what was committed before is still to be carried out */
 		bool committed = co && co->state == COORD_COMMITTED;
 
@@ -281,6 +296,10 @@ static bool end_one_of(struct tsm *t, uint64_t first, uint64_t last)
 	HASH_ITER(hh, t->coords, c, next) {
 		if (c->id.client < first || c->id.client > last)
 			continue;
+		if (txn__is_staged(c)) {
+			txn__coord_give_up(t, c, ERR_SESSION);
+			continue;
+		}
 		if (c->state == COORD_LOCKED) {
 			txn__coord_unlock(t, c->id);
 			return true;
@@ -299,8 +318,8 @@ static bool end_one_of(struct tsm *t, uint64_t first, uint64_t last)
 	return false;
 }
 
-/* Everything that the client has under way ends, then its replies go. Committed transactions go on to
- * their end, and so do parts of transactions that other groups coordinate: those get their CLOSE. */
+/* Everything that the client has under way ends, then its replies go. Staged and committed transactions
+ * go on to their end, and so do parts of those that other groups coordinate: they get their CLOSE. */
 void txn__on_close(struct tsm *t, const struct command *c)
 {
 	uint64_t id = c->id.client;

@@ -22,7 +22,7 @@ void tsm_unfinished(const struct tsm *t, tsm_unfinished_fn *fn, void *ctx)
 
 		for (uint32_t i = 1; !c->lock_only && i < c->part_count; i++) {
 			u.other = c->parts[i].group;
-			if (c->parts[i].writes)
+			if (c->parts[i].writes || c->stages) /* a lost vote aborts that one */
 				fn(ctx, &u);
 		}
 	}

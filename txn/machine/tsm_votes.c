@@ -1,10 +1,16 @@
 /* Two-phase commit, the coordinator's leader: it collects votes and acknowledgements, proposes DECIDE
  * and END, and repeats its messages. Nothing here changes replicated state. */
+#include "txn/machine/tsm_ahead.h"
 #include "txn/machine/tsm_coordinator_internal.h"
 
 #define TRIES_MAX 4u /* the pauses between grow so often */
 
 /* ---- what the leader sends ---- */
+
+static bool is_heir(const struct coord *c)
+{
+	return txn__is_staged(c) && c->role == ROLE_HEIR;
+}
 
 static void send_prepare(struct tsm *t, const struct coord *c, const struct part_ref *p)
 {
@@ -13,8 +19,11 @@ static void send_prepare(struct tsm *t, const struct coord *c, const struct part
 			    .age = c->age,
 			    .lock = c->lock,
 			    .lock_only = c->lock_only,
+			    .staged = c->stages,
 			    .body = p->body};
 
+	if (is_heir(c))
+		m = (struct message){.kind = MSG_RESOLVE, .id = c->id, .stamp = c->own->stamp};
 	txn__send(t, p->group, &m);
 }
 
@@ -92,39 +101,97 @@ static int merged_reply(const struct coord *c, struct buf *out, uint64_t *stamp)
 }
 
 static void propose_decision(struct tsm *t, struct coord *c, bool commit, uint64_t stamp,
-			     struct slice reply)
+			     struct slice reply, bool can_wait)
 {
 	struct buf b = BUF_INIT;
 
 	c->deciding = true;
 	txn__enc_decide(&b, c->id, commit, stamp, reply);
-	txn__propose(t, &b);
+	txn__propose_or_wait(t, &b, can_wait);
 	txn__arm(t, &c->due_ns, t->cfg.resend_ns);
 }
 
-/* Decides if enough is known. */
+static void propose_abort(struct tsm *t, struct coord *c, struct slice reply)
+{
+	CHECK(c->role != ROLE_ANSWERED);
+	propose_decision(t, c, false, txn__is_staged(c) ? c->own->stamp : 0, reply, false);
+}
+
+/* The answer to a write of a watched key may have to wait for its keepers. */
+static bool may_answer(struct tsm *t, const struct coord *c)
+{
+	if (c->role != ROLE_ORIGIN || txn__writes_watched(t, c->own))
+		return false;
+	for (uint32_t i = 1; i < c->part_count; i++)
+		if (c->parts[i].fence >= c->own->stamp)
+			return false;
+	return true;
+}
+
+/* Returns whether DECIDE can wait. It cannot if only it frees some locks of other groups. */
+static bool answer_early(struct tsm *t, struct coord *c, uint64_t stamp, struct slice reply)
+{
+	bool can_wait = c->lock == 0;
+
+	CHECK(txn__is_staged(c) && !c->given_up);
+	c->role = ROLE_ANSWERED;
+	for (uint32_t i = 1; i < c->part_count; i++) {
+		if (c->parts[i].writes)
+			txn__decision_send(t, c->parts[i].group, c->id, true, stamp);
+		can_wait &= c->parts[i].writes;
+	}
+	txn__decided(t, c->own, stamp);
+	txn__reply(t, c->id, reply);
+	return can_wait;
+}
+
+/* Without memory, the next tick tries again: another leader may have answered. */
+static void propose_commit(struct tsm *t, struct coord *c, struct buf *reply)
+{
+	uint64_t stamp = 0;
+	int err = merged_reply(c, reply, &stamp);
+
+	if (!err) {
+		propose_decision(t, c, true, stamp, buf_slice(reply),
+				 may_answer(t, c) && answer_early(t, c, stamp, buf_slice(reply)));
+	} else if (err != ERR_NOMEM) {
+		buf_reset(reply);
+		txn__status_reply(reply, err);
+		propose_abort(t, c, buf_slice(reply));
+	}
+}
+
+/* Decides if enough is known. An heir hears all, because one outcome outweighs a refusal. */
 void txn__coord_progress(struct tsm *t, struct coord *c)
 {
 	const struct part_ref *no;
 	struct buf reply = BUF_INIT;
-	uint64_t stamp = 0;
 	bool all;
-	int err;
 
 	if (!t->leading || c->state != COORD_PREPARING || c->deciding)
 		return;
 	all = all_voted(c, &no);
-	if (no) {
-		propose_decision(t, c, false, 0, buf_slice(&no->reply));
+	if (is_heir(c) && !all)
+		return;
+	if (no && c->carried_out) { /* a rescue has lost a part, with its share of the reply */
+		txn__status_reply(&reply, ERR_OUTCOME);
+		propose_decision(t, c, true, c->carried_out, buf_slice(&reply), false);
+	} else if (c->given_up && (no || c->role == ROLE_ORIGIN)) {
+		txn__status_reply(&reply, c->given_up);
+		propose_abort(t, c, buf_slice(&reply));
+	} else if (no) {
+		propose_abort(t, c, buf_slice(&no->reply));
 	} else if (all && !c->own->waiting) {
-		err = merged_reply(c, &reply, &stamp);
-		if (err) {
-			buf_reset(&reply);
-			txn__status_reply(&reply, err);
-		}
-		propose_decision(t, c, err == 0, stamp, buf_slice(&reply));
+		propose_commit(t, c, &reply);
 	}
 	buf_release(&reply);
+}
+
+void txn__coord_give_up(struct tsm *t, struct coord *c, int why)
+{
+	CHECK(txn__is_staged(c) && why < 0);
+	c->given_up = c->given_up ? c->given_up : why;
+	txn__coord_progress(t, c);
 }
 
 void txn__lazy_flush(struct tsm *t, struct lazy *l, enum command_kind kind)
@@ -149,7 +216,7 @@ void txn__lazy_add(struct tsm *t, struct lazy *l, enum command_kind kind, struct
 		txn__lazy_flush(t, l, kind);
 }
 
-static void end_if_acked(struct tsm *t, struct coord *c)
+void txn__end_if_acked(struct tsm *t, struct coord *c)
 {
 	if (c->ending)
 		return;
@@ -169,15 +236,22 @@ void txn__send_end(struct tsm *t, uint32_t group, struct txn_id id)
 
 /* ---- messages to the leader ---- */
 
+/* Of a transaction that is not under way here. It never becomes untrue, so a deposed leader may say it. */
+static bool has_ended(struct tsm *t, struct txn_id id)
+{
+	const struct client *cl = txn__client_find(t, id.client);
+
+	return txn__client_closed(t, id.client) || (cl && id.sequence <= cl->mark) ||
+	       txn__reply_kept(t, id);
+}
+
 /* A participant is prepared for a transaction that is not under way here. Presumed abort: but if the
  * request could still come, it is first made impossible. */
 static void resolve_unknown(struct tsm *t, struct txn_id id, uint32_t group)
 {
-	const struct client *cl = txn__client_find(t, id.client);
 	struct buf b = BUF_INIT;
 
-	if (txn__client_closed(t, id.client) || (cl && id.sequence <= cl->mark) ||
-	    txn__reply_kept(t, id)) {
+	if (has_ended(t, id)) {
 		txn__decision_send(t, group, id, false, 0);
 		return;
 	}
@@ -211,8 +285,11 @@ static void on_vote(struct tsm *t, const struct message *m)
 		return;
 	if (c->state == COORD_COMMITTED) {
 		txn__decision_send(t, m->from, m->id, true, c->stamp);
-	} else if (c->state != COORD_LOCKED && !p->voted) {
+	} else if (c->state != COORD_LOCKED && !p->voted && is_heir(c) == (m->kind == MSG_RESOLVED)) {
 		keep_vote(p, m->body, h.status);
+		p->fence = m->staged ? m->stamp : UINT64_MAX;
+		if (is_heir(c) && m->stamp)
+			c->carried_out = m->stamp;
 		txn__coord_progress(t, c);
 	}
 }
@@ -232,12 +309,13 @@ static void on_ack(struct tsm *t, const struct message *m)
 	struct coord *c = txn__coord_any(t, m->id);
 	struct part_ref *p = part_of(c, m->from);
 
-	if (!c)
+	if (!c && has_ended(t, m->id)) /* else an heir may still need the outcome */
 		txn__send_end(t, m->from, m->id);
-	if (!c || !p || c->state != COORD_COMMITTED)
+	if (!c || !p || (c->state != COORD_COMMITTED && c->role != ROLE_ANSWERED))
 		return;
 	p->acked = true;
-	end_if_acked(t, c);
+	if (c->state == COORD_COMMITTED)
+		txn__end_if_acked(t, c);
 }
 
 static void on_cancel_wish(struct tsm *t, const struct message *m)
@@ -251,6 +329,10 @@ static void on_cancel_wish(struct tsm *t, const struct message *m)
 	if (c ? c->state == COORD_COMMITTED : !tx || tx->role != TX_SINGLE)
 		return;
 	t->stats.deadlocks += m->why == ERR_DEADLOCK;
+	if (txn__is_staged(c)) {
+		txn__coord_give_up(t, c, m->why);
+		return;
+	}
 	txn__enc_cancel(&b, m->id, m->why, 0);
 	txn__propose(t, &b);
 }
@@ -259,6 +341,7 @@ void txn__coord_message(struct tsm *t, const struct message *m)
 {
 	switch (m->kind) {
 	case MSG_VOTE:
+	case MSG_RESOLVED:
 		on_vote(t, m);
 		break;
 	case MSG_ASK:
@@ -300,6 +383,9 @@ static void take_over(struct tsm *t, struct coord *c)
 		buf_reset(&c->parts[i].reply);
 	}
 	c->deciding = c->ending = false;
+	c->role = ROLE_HEIR;
+	c->given_up = 0;
+	c->carried_out = 0;
 	c->tries = 0;
 	c->due_ns = c->state == COORD_LOCKED ? UINT64_MAX : t->now_ns;
 	if (c->state == COORD_OPEN)
@@ -353,7 +439,7 @@ static void again(struct tsm *t, struct coord *c)
 			if (c->parts[i].writes && !c->parts[i].acked)
 				txn__decision_send(t, c->parts[i].group, c->id, true, c->stamp);
 		c->ending = false;
-		end_if_acked(t, c);
+		txn__end_if_acked(t, c);
 		break;
 	case COORD_OPEN:
 		txn__large_silent(t, c);

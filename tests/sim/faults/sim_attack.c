@@ -389,19 +389,12 @@ static uint64_t (*const blows[SIM_ATTACK_COUNT])(void) = {
 
 /* ---- decision ---- */
 
-/* The commit of a transaction of several groups has just been executed by the coordinator's leader; what
- * it says to the others is still to leave. */
-void sim_attack_on_entry(struct tsm *t)
+/* This leader has just decided a commit of several groups. What it says to others is still to leave. */
+void sim_attack_on_answer(void)
 {
-	struct coord *c, *next;
-	bool decided = false;
 	uint32_t id;
 
-	if (!at.on || at.now != SIM_ATTACK_decision || !t->leading || sim_now() < at.kill_at_ns)
-		return;
-	HASH_ITER(hh, t->coords, c, next)
-		decided |= c->state == COORD_COMMITTED && c->due_ns == 0 && c->tries == 0;
-	if (!decided || !sim_chance(100000))
+	if (!at.on || at.now != SIM_ATTACK_decision || sim_now() < at.kill_at_ns || !sim_chance(100000))
 		return;
 	id = sim_self()->machine->id;
 	at.kill_at_ns = sim_now() + sim_between(20 * NS_PER_MS, 2 * NS_PER_S);
@@ -413,6 +406,16 @@ void sim_attack_on_entry(struct tsm *t)
 			sim_at(sim_now() + sim_below(2 * NS_PER_MS), kill_node,
 			       (void *)(uintptr_t)leader);
 	}
+}
+
+void sim_attack_on_entry(struct tsm *t)
+{
+	bool decided = false;
+
+	for (const struct coord *c = t->coords; c && t->leading; c = c->hh.next)
+		decided |= c->state == COORD_COMMITTED && c->due_ns == 0 && c->tries == 0;
+	if (decided)
+		sim_attack_on_answer();
 }
 
 /* ---- life ---- */

@@ -65,5 +65,6 @@ void sim_attack_stall(uint32_t id, uint64_t ns); /* its log; engine and small fi
 
 /* Called behind each entry that a state machine has executed. */
 void sim_attack_on_entry(struct tsm *t);
+void sim_attack_on_answer(void);
 
 #endif

@@ -91,6 +91,8 @@ bool sim_fs_finished(void); /* every mount that lives has been unmounted */
 void sim_fs_tell(void); /* traces what is under way */
 uint64_t sim_fs_oldest_ns(void); /* since when the oldest call is under way; 0: none is */
 void sim_fs_on_recall(uint64_t client, uint64_t sequence); /* that request waits for a holder */
+struct tsm;
+void sim_fs_on_entry(const struct tsm *t);
 
 /* From a fresh mount: fsck, and the tree is read. */
 void sim_fs_inspect(void);

@@ -14,6 +14,7 @@ struct request { /* that may be a call's change */
 	struct fsim_call *call; /* NULL: it is a batch of this mount, up to this stamp */
 	uint32_t mount;
 	uint64_t stamp;
+	uint64_t prepared_ns; /* when its last part got its locks */
 	bool committed;
 	UT_hash_handle hh;
 };
@@ -85,7 +86,33 @@ void sim_fs_on_recall(uint64_t client, uint64_t sequence)
 		r->call->recalled = true;
 }
 
-static void note_commit(struct request *r, uint64_t stamp)
+void sim_fs_on_entry(const struct tsm *t)
+{
+	static uint64_t clocks[GROUPS_MAX]; /* of the foremost replica */
+
+	for (const struct tx *tx = t->txs; tx; tx = tx->hh.next) {
+		struct request_id key = {.client = tx->id.client, .sequence = tx->id.sequence};
+		struct request *r;
+
+		if (tx->waiting || tx->stamp <= clocks[t->cfg.group])
+			continue;
+		HASH_FIND(hh, requests, &key, sizeof(key), r);
+		if (r)
+			r->prepared_ns = sim_now();
+	}
+	if (t->last > clocks[t->cfg.group])
+		clocks[t->cfg.group] = t->last;
+}
+
+/* A staged commit takes effect when all its parts hold their locks: nobody sees an old value later. */
+static uint64_t effective_ns(struct tsm *t, struct txn_id id, const struct request *r)
+{
+	const struct coord *c = txn__coord_find(t, id);
+
+	return c && c->stages && !(t->in_entry && c->role == ROLE_ANSWERED) ? r->prepared_ns : sim_now();
+}
+
+static void note_commit(struct request *r, uint64_t stamp, uint64_t at_ns)
 {
 	if (!r->call) {
 		ysim_stored(r->mount, r->stamp);
@@ -94,7 +121,7 @@ static void note_commit(struct request *r, uint64_t stamp)
 	if (r->committed && r->call->stamp != stamp)
 		sim_violation("%s: has two stamps", fsim__text(r->call));
 	if (!r->committed) {
-		fsim__locks_committed(r->call, r->id.client);
+		fsim__locks_committed(r->call, r->id.client, at_ns);
 		r->call->commit_ns = sim_now();
 	}
 	r->call->commits += !r->committed;
@@ -112,7 +139,7 @@ void __wrap_txn__reply(struct tsm *t, struct txn_id id, struct slice reply)
 
 	HASH_FIND(hh, requests, &key, sizeof(key), r);
 	if (r && txn__reply_decode_head(reply, &h, &items) == 0 && h.status == 0 && h.stamp)
-		note_commit(r, h.stamp);
+		note_commit(r, h.stamp, effective_ns(t, id, r));
 	__real_txn__reply(t, id, reply);
 }
 

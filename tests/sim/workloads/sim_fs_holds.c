@@ -77,9 +77,9 @@ static void fence(uint32_t mount)
 }
 
 /* Under the mount's next session it may be: what was begun under the one that ended, without locks. */
-void fsim__locks_committed(const struct fsim_call *c, uint64_t session)
+void fsim__locks_committed(const struct fsim_call *c, uint64_t session, uint64_t at_ns)
 {
-	if (fenced_ns[c->mount] && session == sessions[c->mount])
+	if (fenced_ns[c->mount] && fenced_ns[c->mount] <= at_ns && session == sessions[c->mount])
 		sim_violation("a change was carried out, though another mount got a lock of this one "
 			      "at %.6f: %s",
 			      (double)fenced_ns[c->mount] / NS_PER_S, fsim__text(c));

@@ -20,8 +20,8 @@ void fsim__locks_closed(uint64_t session);
 void fsim__locks_left(uint32_t mount); /* it has a new session; the old one may still be open */
 void fsim__locks_gone(uint64_t session); /* its record is no more */
 uint64_t fsim__locks_closed_at(uint32_t mount); /* FSIM_NEVER: it is not */
-/* The first replica has carried out a change of this mount's. */
-void fsim__locks_committed(const struct fsim_call *c, uint64_t session);
+/* A change of this mount's has committed, with effect from @at_ns. */
+void fsim__locks_committed(const struct fsim_call *c, uint64_t session, uint64_t at_ns);
 uint64_t fsim__locks_judge(void);
 
 #endif

@@ -104,13 +104,13 @@ static void a_command_in_line_ends_the_wait(void)
 
 	(void)prepare();
 	call = krf_put(&f, 1, "a", "2");
-	krf_pass(&f, 2 * KV_CONTENDED_NS);
+	krf_pass(&f, 2 * KV_WIND_UP_NS);
 	CHECK_INT_EQ(krf_answer(&f, call, NULL), 1);
 	commit();
 	CHECK_OK(krf_answer(&f, call, NULL));
 }
 
-static void a_read_ends_the_wait_and_the_next_ones(void)
+static void a_read_ends_this_wait_only(void)
 {
 	uint64_t before, call;
 
@@ -122,10 +122,34 @@ static void a_read_ends_the_wait_and_the_next_ones(void)
 
 	before = prepare();
 	commit();
+	CHECK_U64_EQ(entries(), before);
+}
+
+static void watch(const char *name)
+{
+	struct buf body = BUF_INIT;
+	uint8_t k[64];
+
+	kv_watch_request_encode(&body,
+				&(struct kv_watch_request){.wait_ns = NS_PER_S, .key = krf_key(name, k)});
+	kv_replica_watch(f.members[1].replica,
+			 &(struct kv_caller){.conn = 5, .call = ++f.last_call, .type = KV_WATCH},
+			 buf_slice(&body), &(struct kv_time){f.now_ns, f.now_ns});
+	buf_release(&body);
+	krf_settle(&f);
+}
+
+static void only_a_watch_of_its_own_key_ends_the_wait(void)
+{
+	uint64_t before;
+
+	watch("a");
+	watch("b");
+	before = prepare();
+	commit();
 	CHECK_U64_EQ(entries(), before + 1);
 
-	krf_pass(&f, KV_CONTENDED_NS);
-	before = prepare();
+	before = prepare(); /* the watch of "a" has got its answer */
 	commit();
 	CHECK_U64_EQ(entries(), before);
 }
@@ -236,7 +260,8 @@ static const struct check_test tests[] = {
 	T(alone_it_leaves_after_its_time),
 	T(it_shares_the_entry_of_the_next_command),
 	T(a_command_in_line_ends_the_wait),
-	T(a_read_ends_the_wait_and_the_next_ones),
+	T(a_read_ends_this_wait_only),
+	T(only_a_watch_of_its_own_key_ends_the_wait),
 	T(on_a_slow_disk_forget_needs_no_entry_of_its_own),
 	T(a_large_request_waits_in_the_memory_of_its_entry),
 	T(coordinators_share_an_entry_within_a_bound),

@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "txn/machine/tsm_execute_internal.h"
+#include "txn/machine/tsm_subscribed.h"
 
 constexpr uint32_t MUTATIONS_MAX = 64; /* of a decided part: each read of a key walks them all */
 

@@ -3,7 +3,8 @@
 #include "tests/lib/txn_hand.h"
 
 constexpr uint64_t CLIENT = 9;
-constexpr uint32_t WRITER = 1, THIRD = 2;
+constexpr uint32_t WRITER = 1;
+constexpr uint32_t THIRD = 2;
 constexpr uint64_t LATE = 50 * NS_PER_S; /* the stamp of the others' votes */
 
 static const struct txn_id ID = {CLIENT, 1};

@@ -81,6 +81,17 @@ int passes_change(struct cli_session *s, const char *addresses, const struct kv_
 	return CLI_OK;
 }
 
+int passes_change_one(struct cli_session *s, const char *addresses, struct kv_access_request q,
+		      const struct kv_pass *pass)
+{
+	int rc;
+
+	admin_add_pass(&q.with, pass);
+	rc = passes_change(s, addresses, &q, NULL);
+	kv_access_release(&q.with);
+	return rc;
+}
+
 void passes_tell_closed(const struct cli_session *s, const struct enrolment *e,
 			const struct admin_outcome *o, json_t *result)
 {

@@ -17,6 +17,9 @@ json_t *passes_key_json(const struct net_public *k); /* null for none */
 void passes_confirm(struct cli_session *s, const struct kv_roster *r, json_t *result);
 int passes_change(struct cli_session *s, const char *addresses, const struct kv_access_request *q,
 		  json_t *result); /* confirms, too */
+/* The same, for a request about the one @pass. */
+int passes_change_one(struct cli_session *s, const char *addresses, struct kv_access_request q,
+		      const struct kv_pass *pass);
 void passes_tell_unconfirmed(const struct kv_roster *r, const bool confirmed[NODES_MAX], json_t *result);
 /* The same, and the keys of cluster and nodes. */
 void passes_tell_closed(const struct cli_session *s, const struct enrolment *e,

@@ -285,11 +285,8 @@ int steering_look_empty(struct steering *s, struct msg *text)
 static int change_pass(struct steering *s, struct kv_access_request q, const struct kv_pass *pass)
 {
 	char *addresses = census_addresses(s->census);
-	int rc;
+	int rc = passes_change_one(s->session, addresses, q, pass);
 
-	admin_add_pass(&q.with, pass);
-	rc = passes_change(s->session, addresses, &q, NULL);
-	kv_access_release(&q.with);
 	mem_free(addresses);
 	return rc;
 }

@@ -586,12 +586,7 @@ static int install(struct setup *s)
 
 static int change(struct access_args *a, struct kv_access_request q, const struct kv_pass *p)
 {
-	int rc;
-
-	admin_add_pass(&q.with, p);
-	rc = passes_change(a->session, a->session->endpoints, &q, NULL);
-	kv_access_release(&q.with);
-	return rc;
+	return passes_change_one(a->session, a->session->endpoints, q, p);
 }
 
 /* The store keeps no token's secret, so a second run cannot print the same one. */

@@ -33,6 +33,7 @@ writer_start() { # writer_start FILE
 	writer=$!
 	until_true 30 test -s "$OUT/lines"
 }
+AWAIT_WRITE='l=$(wc -l <"$OUT/lines"); until [ "$(wc -l <"$OUT/lines")" -gt $((l + 1)) ]; do sleep 0.01; done'
 writer_stop() { # writer_stop FILE: no write has failed, or is lost
 	: >"$OUT/stop"
 	wait "$writer"
@@ -217,8 +218,8 @@ test_a_user_reserves_only_what_it_may_write() {
 	job_ends 75
 	grep 'you may not write' "$T/stderr"
 	writer_start "$THERE/n"
-	ends 0 '' sh_txn 'cat n; sleep 0.2; ls -l; echo 1 >"$OUT/x"' --retry 2
-	ends 75 'retry 2 of 2.*you may not write' sh_txn 'cat n; sleep 0.2; ls -l; echo 1 >x' --retry 2
+	ends 0 '' sh_txn "cat n; $AWAIT_WRITE"'; ls -l; echo 1 >"$OUT/x"' --retry 2
+	ends 75 'retry 2 of 2.*you may not write' sh_txn "cat n; $AWAIT_WRITE; ls -l; echo 1 >x" --retry 2
 	writer_stop n
 }
 

@@ -194,10 +194,15 @@ static void add(struct fs_tracker *t, struct batch *b, fs_ino ino)
 	tracker__unmark(&t->notices, notice);
 }
 
+/* The notice of a close may overtake the last write, if that went to several groups. */
 static int run(struct fs_tracker *t, struct batch *b)
 {
-	int err = tracker__read_inodes(t, b->inos, b->count, false, b->recs);
+	bool has_closed = false;
+	int err;
 
+	for (uint32_t i = 0; i < b->count; i++)
+		has_closed |= b->closings[i] != CLOSING_NONE;
+	err = tracker__read_inodes(t, b->inos, b->count, has_closed, b->recs);
 	for (uint32_t i = 0; i < b->count; i++) {
 		struct picture_inode *inode = picture_inode(&t->picture, b->inos[i]);
 

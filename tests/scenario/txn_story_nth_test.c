@@ -314,7 +314,8 @@ static void restarts(struct fault *the_fault)
 	for (int i = 0; i < 3; i++) {
 		int err = txf_await(calls[i], NULL, NULL);
 
-		CHECK_TRUE(err == 0 || (err == ERR_NOMEM && the_fault->fired));
+		/* An heir aborts a commit whose part still waits. */
+		CHECK_TRUE(err == 0 || err == ERR_ABORTED || (err == ERR_NOMEM && the_fault->fired));
 	}
 	txn_mini_release(&m);
 	finish();

@@ -422,12 +422,20 @@ static void check_scan(const struct txn_read *q, const struct txn_read_result *r
 		stale(sim_self(), q->key, "and answers with a wrong listing");
 }
 
+void sim_lease_check_versions(const struct txn_mini *m, const struct txn_result *r)
+{
+	for (uint32_t i = 0; !m->takes_provisional && i < m->read_count; i++)
+		if (r->reads[i].value.version == TXN_VERSION_PROVISIONAL)
+			sim_violation("a caller gets a provisional version unasked");
+}
+
 SIM_WRAP(bool, kv__lease_answer,
 	 (struct kv_client *c, const struct txn_mini *m, struct txn_result *r))
 {
 	if (!__real_kv__lease_answer(c, m, r))
 		return false;
 	sim_sights[SIM_SIGHT_ANSWER]++;
+	sim_lease_check_versions(m, r);
 	for (uint32_t i = 0; i < m->read_count; i++) {
 		const struct txn_read *q = &m->reads[i];
 

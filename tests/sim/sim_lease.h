@@ -31,6 +31,8 @@ sim_holder_next(struct sim_holder *h); /* living ones; NULL: the first, the end 
 bool sim_holder_holds(const struct sim_holder *h, uint32_t group); /* its lease runs */
 bool sim_lease_is_out(uint32_t group);				   /* anybody's does */
 bool sim_lease_any_out(void);
+/* @r is what a caller of the client gets. */
+void sim_lease_check_versions(const struct txn_mini *m, const struct txn_result *r);
 bool sim_lease_is_true(struct slice key, const struct txn_value *v); /* access times aside */
 void sim_lease_on_entry(const struct tsm *t); /* it was applied without an error */
 void sim_lease_on_reign(const struct paxos *p);

@@ -190,6 +190,7 @@ SIM_WRAP(int, kv__read,
 
 	if (err || *starved || r->status || !c->leasing || m->read_count == 0)
 		return err;
+	sim_lease_check_versions(m, r);
 	if (m->reads[0].kind == TXN_GET && kv_lease_key(m->reads[0].key, &object) &&
 	    !sim_lease_is_true(m->reads[0].key, &r->reads[0].value))
 		sim_sights[SIM_SIGHT_OVERTAKEN] += sim_lease_is_out(parts[0].group);

@@ -110,8 +110,8 @@ uint32_t tsm_read_place(struct slice part);
 
 /* Is it a request of several parts (to be shown to tsm_request_proposed)? */
 bool tsm_request_several(struct slice command);
-/* Level 9: makes a request that writes over several groups a staged one (README.md), unless it names a
- * group from @group_count on. Other commands stay as they are. */
+/* Level 9: makes a request that writes over several groups a staged one (README.md), unless it uses a lock
+ * transaction, or names a group from @group_count on. Other commands stay as they are. */
 void tsm_request_stage(uint8_t *command, size_t len, uint32_t group_count);
 /* Does another group log a command of the same transaction at about the same time? */
 bool tsm_command_has_sibling(struct slice command);
@@ -395,7 +395,8 @@ void tsm_request_proposed(struct tsm *t, struct slice command, uint64_t now_ns);
 void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns);
 
 /* Bodies for tsm_read that pass all claims, never wait and log nothing.
- * The first reads @part from the applied state. If it is @settled, a lock gives ERR_BUSY. */
+ * The first reads @part from the applied state. If it is @settled, it reads ahead, or a lock
+ * gives ERR_BUSY. */
 void tsm_read_stored(struct buf *out, bool settled, struct slice part);
 /* Lists the dentries that prepared transactions write, as far as its limit allows. */
 void tsm_read_locked_names(struct buf *out, uint32_t volume); /* 0: of the whole store */

@@ -108,7 +108,8 @@ static void dec_request(struct dec *d, struct command *c)
 		dec_fail(d);
 	if (c->id.client == 0 && (c->part_count != 1 || c->lock_only || c->lock))
 		dec_fail(d);
-	if ((c->lock_only && c->lock) || (c->staged && (c->lock_only || c->part_count < 2)))
+	if ((c->lock_only && c->lock) ||
+	    (c->staged && (c->lock_only || c->lock || c->part_count < 2)))
 		dec_fail(d);
 }
 

@@ -1,14 +1,15 @@
 /* Requests of clients at execution, and what ends them early: CANCEL, CLOSE, FLOOR. */
 #include "txn/machine/tsm_coordinator_internal.h"
 
-/* An heir could never resolve a request that names a group which does not exist. */
+/* An heir could never resolve a request that names a group which does not exist. And CLOSE would end a
+ * lock transaction before the staged request that uses it. */
 void tsm_request_stage(uint8_t *command, size_t len, uint32_t group_count)
 {
 	struct tsm_outline q;
 
 	if (len > 0 && command[0] == CMD_REQUEST && /* a small number is its own code */
 	    tsm_command_outline(slice_of(command, len), 0, &q) == 0 && q.part_count > 1 && q.writes &&
-	    !q.lock_only && q.last_group < group_count)
+	    !q.lock_only && !q.lock && q.last_group < group_count)
 		command[0] |= KIND_STAGED;
 }
 

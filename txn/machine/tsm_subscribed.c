@@ -1,5 +1,6 @@
 /* The reads of subscribers (docs/internals/watchers.md), which disturb no writer. */
 #include "base/volume_id.h"
+#include "txn/machine/tsm_ahead.h"
 #include "txn/machine/tsm_subscribed.h"
 
 #define LOCKS_SEEN_MAX	 65536u /* a large commit may have millions */
@@ -24,9 +25,10 @@ int txn__stored_export(struct tsm *t, struct dec *d)
 		return ERR_WRONG_SHARD;
 	if (txn__seal_refuses(t, 0))
 		return ERR_READ_ONLY;
-	if (settled && txn__read_blocker(t))
+	if (!settled || !txn__read_blocker(t))
+		(void)txn__evaluate_read(t);
+	else if (!txn__read_ahead(t))
 		return ERR_BUSY;
-	(void)txn__evaluate_read(t);
 	txn__changes_drop(t);
 	return 0;
 }

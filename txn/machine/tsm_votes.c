@@ -128,10 +128,10 @@ static bool may_answer(struct tsm *t, const struct coord *c)
 	return true;
 }
 
-/* Returns whether DECIDE can wait. It cannot if only it frees some locks of other groups. */
+/* Returns whether DECIDE can wait. It cannot if it frees the locks of a reader. */
 static bool answer_early(struct tsm *t, struct coord *c, uint64_t stamp, struct slice reply)
 {
-	bool can_wait = c->lock == 0;
+	bool can_wait = true;
 
 	CHECK(txn__is_staged(c) && !c->given_up);
 	c->role = ROLE_ANSWERED;

@@ -5,11 +5,11 @@
 
 bool tsm_command_id(struct slice command, uint64_t *client, uint64_t *sequence)
 {
+	int kind = txn__command_kind(command);
 	struct dec d;
-	uint64_t kind;
 
 	dec_init(&d, command);
-	kind = dec_u64(&d) & ~(uint64_t)KIND_STAGED;
+	(void)dec_u64(&d);
 	*client = dec_u64(&d);
 	*sequence = dec_u64(&d);
 	return !d.err && (kind == CMD_REQUEST || kind == CMD_CANCEL || kind == CMD_PREPARE ||

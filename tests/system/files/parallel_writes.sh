@@ -4,9 +4,6 @@
 . "$(dirname "$0")/../lib/lib.sh"
 
 overlap() { timeout -s KILL 300 "$PROG/overlap" "$1" "$MNT/$1"; }
-log_entries() {
-	"$PAXFS" status -e "$(store_endpoints)" -o json | jq '[.nodes[].groups[] | select(.role == "leader") | .commit] | add'
-}
 shares_entries() { # shares_entries CASE: it makes 1,600 writes
 	local before entries
 	before=$(log_entries)

@@ -163,6 +163,9 @@ find_leader() {
 	leader=$("$PAXFS" status | awk -v g="$1" '/^group/ {groups = 1} groups && $1 == g {print $2}')
 	[[ $leader =~ ^[0-9]+$ ]]
 }
+log_entries() { # of all groups, so far
+	"$PAXFS" status -e "$(store_endpoints)" -o json | jq '[.nodes[].groups[] | select(.role == "leader") | .commit] | add'
+}
 group_of() { # the group of a file's inode
 	"$PAXFS" where -o json "$1" | sed 's/.*"group": *\([0-9]*\).*/\1/'
 }

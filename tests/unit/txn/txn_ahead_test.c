@@ -205,6 +205,34 @@ static void the_next_reign_forgets_the_decision(void)
 	CHECK_INT_EQ(get(NAME, true), WAITS);
 }
 
+static int settled_status(void)
+{
+	struct buf part, body = BUF_INIT;
+	int status = WAITS;
+
+	txn_get(&m, NAME);
+	part = txh_part(&m);
+	txn_mini_reset(&m);
+	tsm_read_stored(&body, true, buf_slice(&part));
+	tsm_read(h.tsm[0], ++token, buf_slice(&body), h.now_ns);
+	CHECK_OK(tsm_reply_head(reply(), &status, &(uint64_t){0}, &(uint32_t){0}));
+	buf_release(&part);
+	buf_release(&body);
+	return status;
+}
+
+/* In a series of renames, each part hands its locks straight to the next. */
+static void a_settled_read_does_not_starve(void)
+{
+	struct txn_id id;
+
+	txn_delete(&m, NAME);
+	id = prepare();
+	CHECK_ERR(settled_status(), ERR_BUSY);
+	decide(id, STAMP);
+	CHECK_OK(settled_status());
+}
+
 /* A view would otherwise take the name for absent since its horizon. */
 static void a_prepared_deletion_is_not_old(void)
 {
@@ -229,6 +257,7 @@ static const struct check_test tests[] = {
 	T(blocks_scans_conditions_and_ranges_wait),
 	T(a_spurious_part_does_not_show),
 	T(the_next_reign_forgets_the_decision),
+	T(a_settled_read_does_not_starve),
 	T(a_prepared_deletion_is_not_old),
 };
 CHECK_MAIN(tests)

@@ -163,28 +163,32 @@ static void inherit(void)
 	txh_tick(&h, 1);
 }
 
+static bool stages(struct txh_request q, uint32_t group_count)
+{
+	struct buf b;
+	bool is_staged;
+
+	q.client = CLIENT;
+	q.sequence = 2;
+	b = txh_request(&q, &m);
+	tsm_request_stage(b.data, b.len, group_count);
+	is_staged = b.data[0] != CMD_REQUEST;
+	CHECK_ERR(tsm_request_check(buf_slice(&b), &q.client, &q.sequence, &(bool){false}),
+		  is_staged ? ERR_PROTO : 0); /* no client may set the flag */
+	buf_release(&b);
+	return is_staged;
+}
+
 static void only_requests_that_write_in_known_groups_are_staged(void)
 {
-	struct buf b = request();
-	uint64_t id;
-
-	CHECK_INT_EQ(b.data[0], KIND_STAGED | CMD_REQUEST);
-	CHECK_ERR(tsm_request_check(buf_slice(&b), &id, &id, &(bool){false}), ERR_PROTO);
-	b.data[0] = CMD_REQUEST;
-	tsm_request_stage(b.data, b.len, WRITER);
-	CHECK_INT_EQ(b.data[0], CMD_REQUEST);
-	buf_release(&b);
-	b = txh_request(&(struct txh_request){CLIENT, 1, .lock_only = true}, &m);
-	tsm_request_stage(b.data, b.len, GROUPS_MAX);
-	CHECK_INT_EQ(b.data[0], CMD_REQUEST);
-	buf_release(&b);
-	txn_mini_reset(&m);
 	txn_get(&m, key(0));
 	txn_get(&m, key(WRITER));
-	b = txh_request(&(struct txh_request){CLIENT, 1, .lock_only = false}, &m);
-	tsm_request_stage(b.data, b.len, GROUPS_MAX);
-	CHECK_INT_EQ(b.data[0], CMD_REQUEST);
-	buf_release(&b);
+	CHECK_FALSE(stages((struct txh_request){}, GROUPS_MAX));
+	txn_delete(&m, key(WRITER));
+	CHECK_TRUE(stages((struct txh_request){}, WRITER + 1));
+	CHECK_FALSE(stages((struct txh_request){}, WRITER));
+	CHECK_FALSE(stages((struct txh_request){.lock_only = true}, GROUPS_MAX));
+	CHECK_FALSE(stages((struct txh_request){.lock = 1}, GROUPS_MAX));
 }
 
 static void the_origin_answers_at_the_last_vote(void)

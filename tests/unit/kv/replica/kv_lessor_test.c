@@ -260,7 +260,7 @@ static void rule_12_without_a_waiver_a_participant_recalls_the_sender(void)
 {
 	check_prepare_recalls(ANN);
 	klf_commit(ANN);
-	CHECK_STR_EQ(klf_told(ANN), "5I=c");
+	CHECK_STR_EQ(klf_told(ANN), "5I=c 5I=c"); /* decided, and carried out */
 }
 
 static void rule_13_a_closed_connection_keeps_its_grants(void)

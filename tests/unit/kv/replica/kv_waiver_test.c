@@ -65,7 +65,7 @@ static void the_sender_is_spared_and_learns_the_new_value(void)
 	check_prepare_waits_for(PLAIN);
 	CHECK_STR_EQ(klf_ask(ANN, "5I"), "5I?");
 	klf_commit(ANN);
-	CHECK_STR_EQ(klf_told(ANN), "5I=c");
+	CHECK_STR_EQ(klf_told(ANN), "5I=c 5I=c"); /* decided, and carried out */
 }
 
 static void other_holders_are_recalled(void)

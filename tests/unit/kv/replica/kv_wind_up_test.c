@@ -256,7 +256,49 @@ static void coordinators_share_an_entry_within_a_bound(void)
 	txn_mini_release(&m);
 }
 
+/* Returns the call. The other part writes, too. */
+static uint64_t coordinate(void)
+{
+	struct txn_part parts[TXN_GROUPS_MAX];
+	struct tsm_request q = {.client = CLIENT, .sequence = ++sequence, .parts = parts};
+	struct buf request = BUF_INIT;
+	struct txn_mini m = {0};
+	uint8_t key[64];
+	uint64_t call;
+
+	q.home = krf_key("a", key);
+	txn_put(&m, q.home, slice_str("1"));
+	CHECK_OK(txn_split(&m, route, NULL, parts, &q.part_count));
+	parts[q.part_count++] = (struct txn_part){.group = COORDINATOR, .body = parts[0].body};
+	tsm_request_encode(&q, &request);
+	call = krf_exec_bytes(&f, krf_serving(&f), buf_slice(&request));
+	krf_settle(&f);
+	buf_release(&request);
+	txn_parts_release(parts, 1);
+	txn_mini_release(&m);
+	return call;
+}
+
+static void a_staged_commit_costs_its_coordinator_one_entry(void)
+{
+	uint64_t before = entries();
+	struct buf yes = BUF_INIT;
+
+	f.stages = true;
+	txn__reply_head(&yes, &(struct reply_head){.stamp = 1});
+	for (unsigned i = 1; i <= 10; i++) {
+		uint64_t call = coordinate();
+
+		CHECK_INT_EQ(krf_answer(&f, call, NULL), 1);
+		tell((struct message){.kind = MSG_VOTE, .staged = true, .body = buf_slice(&yes)});
+		CHECK_OK(krf_answer(&f, call, NULL));
+		CHECK_U64_EQ(entries(), before + i);
+	}
+	buf_release(&yes);
+}
+
 static const struct check_test tests[] = {
+	T(a_staged_commit_costs_its_coordinator_one_entry),
 	T(alone_it_leaves_after_its_time),
 	T(it_shares_the_entry_of_the_next_command),
 	T(a_command_in_line_ends_the_wait),

@@ -24,6 +24,7 @@ static void encode_request(const struct command *c, struct buf *out)
 	tsm_request_encode(&q, out);
 	for (uint32_t i = 0; i < c->part_count; i++)
 		buf_release(&parts[i].body);
+	out->data[0] |= c->staged ? KIND_STAGED : 0;
 }
 
 static void encode_begin(const struct command *c, const struct tsm_large *l, struct buf *out)
@@ -37,15 +38,22 @@ static void encode_begin(const struct command *c, const struct tsm_large *l, str
 	tsm_command_begin(out, l, pieces, c->last_group + 1);
 }
 
+static void encode_ids(const struct command *c, struct buf *out)
+{
+	struct lazy ids = {.count = c->id_count};
+
+	CHECK(c->id_count <= TSM_LAZY_MAX);
+	memcpy(ids.ids, c->ids, c->id_count * sizeof(ids.ids[0]));
+	txn__enc_ids(out, c->kind, &ids);
+}
+
 static void encode_command(const struct command *c, struct buf *out)
 {
 	struct tsm_large large = {c->id.client, c->id.sequence, c->mark, c->age};
-	struct lazy ids = {.count = c->id_count};
 
 	switch (c->kind) {
 	case CMD_REQUEST:
 		encode_request(c, out);
-		out->data[0] |= c->staged ? KIND_STAGED : 0;
 		break;
 	case CMD_CANCEL:
 		txn__enc_cancel(out, c->id, c->why, c->notify);
@@ -67,9 +75,7 @@ static void encode_command(const struct command *c, struct buf *out)
 		break;
 	case CMD_FORGET:
 	case CMD_END:
-		CHECK(c->id_count <= TSM_LAZY_MAX);
-		memcpy(ids.ids, c->ids, c->id_count * sizeof(ids.ids[0]));
-		txn__enc_ids(out, c->kind, &ids);
+		encode_ids(c, out);
 		break;
 	case CMD_DECIDE:
 		txn__enc_decide(out, c->id, c->commit, c->stamp, c->body);

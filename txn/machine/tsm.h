@@ -110,8 +110,8 @@ uint32_t tsm_read_place(struct slice part);
 
 /* Is it a request of several parts (to be shown to tsm_request_proposed)? */
 bool tsm_request_several(struct slice command);
-/* Level 9: makes a request that writes over several groups a staged one (README.md), unless it uses a lock
- * transaction, or names a group from @group_count on. Other commands stay as they are. */
+/* Level 9: makes a request that writes over several groups a staged one (README.md), unless it uses a
+ * lock transaction, or names a group from @group_count on. Others stay as they are. */
 void tsm_request_stage(uint8_t *command, size_t len, uint32_t group_count);
 /* Does another group log a command of the same transaction at about the same time? */
 bool tsm_command_has_sibling(struct slice command);

@@ -58,7 +58,8 @@ int txn__apply_decided(struct tsm *t, struct slice key, int err, struct buf *sto
 		if (l->mode < LOCK_I || !l->owner->decided)
 			continue;
 		is_exclusive |= l->mode == LOCK_X;
-		if (l->owner != last && !txn__preview(t, &l->owner->part, l->owner->decided, key, stored))
+		if (l->owner != last &&
+		    !txn__preview(t, &l->owner->part, l->owner->decided, key, stored))
 			return ERR_BUSY;
 		last = l->owner;
 	}

@@ -345,8 +345,9 @@ static bool preview_one(struct tsm *t, struct overlay_node *n, const struct txn_
 	if (u->kind == TXN_TOUCH && (size_t)u->field.offset + u->field.width <= n->copy.len &&
 	    txn__field_get(buf_slice(&n->copy), u->field) > u64_max(t->last, stamp))
 		return false;
-	return (u->kind == TXN_ADD || u->kind == TXN_MAX || u->kind == TXN_SET || u->kind == TXN_TOUCH) &&
-	       mutate_field(t, n, u, stamp, &number) == 0;
+	if (u->kind != TXN_ADD && u->kind != TXN_MAX && u->kind != TXN_SET && u->kind != TXN_TOUCH)
+		return false;
+	return mutate_field(t, n, u, stamp, &number) == 0;
 }
 
 bool txn__preview(struct tsm *t, const struct part *p, uint64_t stamp, struct slice key,

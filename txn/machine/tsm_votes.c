@@ -236,7 +236,7 @@ void txn__send_end(struct tsm *t, uint32_t group, struct txn_id id)
 
 /* ---- messages to the leader ---- */
 
-/* Of a transaction that is not under way here. It never becomes untrue, so a deposed leader may say it. */
+/* Of a transaction that is not under way here. It stays true, so a deposed leader may say it. */
 static bool has_ended(struct tsm *t, struct txn_id id)
 {
 	const struct client *cl = txn__client_find(t, id.client);

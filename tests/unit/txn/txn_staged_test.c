@@ -1,4 +1,4 @@
-/* The rules of staged commits (txn/machine/README.md), at one machine. The test speaks for the others. */
+/* The rules of staged commits (txn/machine/README.md), at one machine. */
 #include "base/err.h"
 #include "tests/lib/txn_hand.h"
 

@@ -127,11 +127,11 @@ static void a_read_ends_this_wait_only(void)
 
 static void watch(const char *name)
 {
-	struct buf body = BUF_INIT;
 	uint8_t k[64];
+	struct kv_watch_request q = {.wait_ns = NS_PER_S, .key = krf_key(name, k)};
+	struct buf body = BUF_INIT;
 
-	kv_watch_request_encode(&body,
-				&(struct kv_watch_request){.wait_ns = NS_PER_S, .key = krf_key(name, k)});
+	kv_watch_request_encode(&body, &q);
 	kv_replica_watch(f.members[1].replica,
 			 &(struct kv_caller){.conn = 5, .call = ++f.last_call, .type = KV_WATCH},
 			 buf_slice(&body), &(struct kv_time){f.now_ns, f.now_ns});

@@ -10,6 +10,8 @@ struct kv_client;
 struct paxos;
 struct paxos_event;
 struct tsm;
+struct txn_mini;
+struct txn_result;
 struct txn_value;
 
 /* ---- sim_lease.c: the invariant ---- */

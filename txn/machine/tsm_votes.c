@@ -128,10 +128,11 @@ static bool may_answer(struct tsm *t, const struct coord *c)
 	return true;
 }
 
-/* Returns whether DECIDE can wait. It cannot if it frees the locks of a reader. */
+/* Returns whether DECIDE can wait. It cannot if it frees the locks of a reader. Nor if the record is
+ * large: the engine keeps that out of its tables only if it ends before the next one comes. */
 static bool answer_early(struct tsm *t, struct coord *c, uint64_t stamp, struct slice reply)
 {
-	bool can_wait = true;
+	bool can_wait = c->command.bytes.len < COUNTED_SHARE_MIN;
 
 	CHECK(txn__is_staged(c) && !c->given_up);
 	c->role = ROLE_ANSWERED;

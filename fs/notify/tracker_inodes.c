@@ -197,12 +197,17 @@ static void add(struct fs_tracker *t, struct batch *b, fs_ino ino)
 /* The notice of a close may overtake the last write, if that went to several groups. */
 static int run(struct fs_tracker *t, struct batch *b)
 {
-	bool has_closed = false;
-	int err;
+	fs_ino closed[TRACKER_BATCH];
+	uint32_t count = 0;
+	int err = 0;
 
 	for (uint32_t i = 0; i < b->count; i++)
-		has_closed |= b->closings[i] != CLOSING_NONE;
-	err = tracker__read_inodes(t, b->inos, b->count, has_closed, b->recs);
+		if (b->closings[i] != CLOSING_NONE)
+			closed[count++] = b->inos[i];
+	if (count > 0)
+		err = tracker__read_inodes(t, closed, count, true, b->recs);
+	if (!err && count < b->count) /* a busy directory may always be locked */
+		err = tracker__read_inodes(t, b->inos, b->count, false, b->recs);
 	for (uint32_t i = 0; i < b->count; i++) {
 		struct picture_inode *inode = picture_inode(&t->picture, b->inos[i]);
 

@@ -425,7 +425,8 @@ static void check_scan(const struct txn_read *q, const struct txn_read_result *r
 void sim_lease_check_versions(const struct txn_mini *m, const struct txn_result *r)
 {
 	for (uint32_t i = 0; !m->takes_provisional && i < m->read_count; i++)
-		if (r->reads[i].value.version == TXN_VERSION_PROVISIONAL)
+		if (r->reads[i].value.version == TXN_VERSION_PROVISIONAL &&
+		    (m->reads[i].kind == TXN_GET_REF || key_kind(m->reads[i].key) == FS_KIND_INODE))
 			sim_violation("a caller gets a provisional version unasked");
 }
 

@@ -418,7 +418,7 @@ int tsm_end_entry(struct tsm *t)
 bool tsm_has_waiters(const struct tsm *t)
 {
 	return !TAILQ_EMPTY(&t->waiting) || t->reading_count > 0 || t->pins.hold == HOLD_DRAINING ||
-	       t->moves.last.state == TSM_MOVE_FROZEN;
+	       t->moves.last.state == TSM_MOVE_FROZEN || t->now_ns < t->asks_again_until_ns;
 }
 
 int tsm_failed(const struct tsm *t)

@@ -395,8 +395,7 @@ void tsm_request_proposed(struct tsm *t, struct slice command, uint64_t now_ns);
 void tsm_read(struct tsm *t, uint64_t token, struct slice part, uint64_t now_ns);
 
 /* Bodies for tsm_read that pass all claims, never wait and log nothing.
- * The first reads @part from the applied state. If it is @settled, it reads ahead, or a lock
- * gives ERR_BUSY. */
+ * The first reads @part from the applied state. If it is @settled, a lock gives ERR_BUSY. */
 void tsm_read_stored(struct buf *out, bool settled, struct slice part);
 /* Lists the dentries that prepared transactions write, as far as its limit allows. */
 void tsm_read_locked_names(struct buf *out, uint32_t volume); /* 0: of the whole store */

@@ -411,6 +411,7 @@ struct tsm {
 		bool is_allowed;
 		bool is_on, has_failed; /* for the read at hand */
 	} ahead;
+	uint64_t asks_again_until_ns; /* a subscriber, whose settled read has met a lock */
 
 	/* scratch */
 	struct part part;

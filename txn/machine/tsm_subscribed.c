@@ -1,10 +1,10 @@
 /* The reads of subscribers (docs/internals/watchers.md), which disturb no writer. */
 #include "base/volume_id.h"
-#include "txn/machine/tsm_ahead.h"
 #include "txn/machine/tsm_subscribed.h"
 
 #define LOCKS_SEEN_MAX	 65536u /* a large commit may have millions */
 #define LOCKED_BYTES_MAX (1u << 20)
+#define ASKS_AGAIN_NS	 (200ull * 1000 * 1000) /* twice the longest pause of a client */
 
 void tsm_read_stored(struct buf *out, bool settled, struct slice part)
 {
@@ -25,10 +25,11 @@ int txn__stored_export(struct tsm *t, struct dec *d)
 		return ERR_WRONG_SHARD;
 	if (txn__seal_refuses(t, 0))
 		return ERR_READ_ONLY;
-	if (!settled || !txn__read_blocker(t))
-		(void)txn__evaluate_read(t);
-	else if (!txn__read_ahead(t))
+	if (settled && txn__read_blocker(t)) {
+		t->asks_again_until_ns = t->now_ns + ASKS_AGAIN_NS;
 		return ERR_BUSY;
+	}
+	(void)txn__evaluate_read(t);
 	txn__changes_drop(t);
 	return 0;
 }

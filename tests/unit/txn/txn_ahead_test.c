@@ -221,16 +221,17 @@ static int settled_status(void)
 	return status;
 }
 
-/* In a series of renames, each part hands its locks straight to the next. */
-static void a_settled_read_does_not_starve(void)
+/* While outcomes are held back, each part of a series of renames hands its locks straight to the next. */
+static void a_settled_read_waits_and_hurries_outcomes(void)
 {
 	struct txn_id id;
 
 	txn_delete(&m, NAME);
 	id = prepare();
-	CHECK_ERR(settled_status(), ERR_BUSY);
 	decide(id, STAMP);
-	CHECK_OK(settled_status());
+	CHECK_TRUE(!tsm_has_waiters(h.tsm[0]));
+	CHECK_ERR(settled_status(), ERR_BUSY);
+	CHECK_TRUE(tsm_has_waiters(h.tsm[0]));
 }
 
 /* A view would otherwise take the name for absent since its horizon. */
@@ -257,7 +258,7 @@ static const struct check_test tests[] = {
 	T(blocks_scans_conditions_and_ranges_wait),
 	T(a_spurious_part_does_not_show),
 	T(the_next_reign_forgets_the_decision),
-	T(a_settled_read_does_not_starve),
+	T(a_settled_read_waits_and_hurries_outcomes),
 	T(a_prepared_deletion_is_not_old),
 };
 CHECK_MAIN(tests)

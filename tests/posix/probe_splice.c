@@ -6,6 +6,7 @@
 
 #define ROUNDS	     50
 #define SECONDS	     10 /* for a mount to begin to listen for others' writes */
+#define KEEP_MS	     100 /* KV_KEEP_NS */
 #define OWN_ROUNDS   10
 #define LENGTH_MAX   4096
 
@@ -55,28 +56,56 @@ static bool is_there(way *by, int fd, const char *want, size_t len)
 	return by(fd, got) == (ssize_t)len && memcmp(got, want, len) == 0;
 }
 
+static double now_ms(void)
+{
+	struct timespec t;
+
+	DOES(clock_gettime(CLOCK_MONOTONIC, &t));
+	return (double)t.tv_sec * 1e3 + (double)t.tv_nsec / 1e6;
+}
+
 /* The first time the mount may not know yet that somebody has the file open. From then on what a write
- * elsewhere has done is seen when it returns: other bytes, and another size. */
-static void sees_writes(way *by)
+ * elsewhere has done is seen when it returns: other bytes, and another size.
+ * False: the mount has been away for longer than a write waits for it, so this try proves nothing. */
+static bool sees_a_series(way *by, const char *name)
 {
 	char want[ROUNDS + 1] = "a";
 	time_t end = time(NULL) + SECONDS;
+	bool is_seen = true, was_away = false;
+	double previous_ms;
 	int fd, there;
 
-	DOES(close(file("f", "0")));
-	fd = open("f", O_RDONLY);
-	there = open(see("f"), O_WRONLY);
+	DOES(close(file(name, "0")));
+	fd = open(name, O_RDONLY);
+	there = open(see(name), O_WRONLY);
 	WANT(is_there(by, fd, "0", 1));
+	previous_ms = now_ms();
 	WANT_EQ(pwrite(there, want, 1, 0), 1);
 	while (!is_there(by, fd, want, 1) && time(NULL) < end)
 		pause_ms(1);
-	for (int i = 0; i < ROUNDS; i++) {
-		want[0] = want[i] = (char)('b' + i % 20);
-		WANT_EQ(pwrite(there, want, (size_t)i + 1, 0), i + 1);
-		WANT(is_there(by, fd, want, (size_t)i + 1));
+	for (int i = 0; is_seen && i <= ROUNDS; i++) {
+		size_t len = i < ROUNDS ? (size_t)i + 1 : 3;
+		double begin_ms = now_ms();
+
+		if (i < ROUNDS) {
+			want[0] = want[i] = (char)('b' + i % 20);
+			WANT_EQ(pwrite(there, want, len, 0), i + 1);
+		} else {
+			DOES(ftruncate(there, (off_t)len));
+		}
+		was_away |= now_ms() - previous_ms >= KEEP_MS;
+		previous_ms = begin_ms;
+		is_seen = is_there(by, fd, want, len);
 	}
-	DOES(ftruncate(there, 3));
-	WANT(is_there(by, fd, want, 3));
+	WANT(is_seen || was_away);
+	DOES(close(there));
+	DOES(close(fd));
+	return is_seen;
+}
+
+static void sees_writes(way *by)
+{
+	WANT(sees_a_series(by, "f") || sees_a_series(by, "g") || sees_a_series(by, "h"));
 }
 
 /* This mount has had the file open for writing: 50 ms later it hears of others' writes in time again. A

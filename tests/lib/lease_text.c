@@ -98,7 +98,7 @@ struct slice lease_facts(const char *words)
 			.kind = kind_of(&w), .key = w.key, .to = w.to, .value = w.value};
 
 		f.object = w.key.len ? be64_get(w.key.p + 2) : 0;
-		f.version = 1;
+		f.version = TXN_VERSION_PROVISIONAL + 1;
 		kv_fact_encode(b, &f);
 	}
 	return buf_slice(b);

@@ -355,6 +355,7 @@ struct fs_write_how {
 	bool append;
 	bool continues; /* an append: other mounts' appends wait a while for this mount's next one */
 	bool if_at_end; /* ERR_CONDITION if the file may end elsewhere; unless the write stays pending */
+	bool overlaps; /* with `if_at_end`: a write in flight moves the end, so the store decides */
 	bool within; /* never beyond the present end, where it is cut; wins over append */
 	bool sparse; /* no blocks for whole blocks of zeros */
 	const struct fs_writer *writer;

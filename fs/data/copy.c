@@ -1,26 +1,36 @@
 /* copy_file_range(2): from file to file without the kernel in between. */
+#include "base/fiber_group.h"
 #include "base/u64.h"
 #include "fs/pending/pending.h"
 
 /* The part of a hole that is looked for at once; the rest is another piece. */
 #define HOLE_MAX (16 * STRIPE_SIZE)
 
-struct next_piece { /* read while the one before it is written */
-	struct fiber_group reader;
-	uint64_t offset;
-	size_t len; /* 0: there is none */
-	struct fs_inode rec; /* of the source, when it had this data */
+constexpr uint32_t WINDOW = 4; /* pieces that have been read, and are not written yet */
+
+struct piece {
+	struct copy *copy;
+	uint64_t number, to_offset;
+	bool overlaps; /* it is sent before the one before it has ended */
 	struct buf data;
 };
 
 struct copy {
 	struct fs_file *from, *to;
-	uint64_t epoch; /* in which the call began */
-	uint64_t offset, to_offset, left, done;
+	uint64_t epoch;			  /* in which the call began */
+	uint64_t offset, to_offset, left; /* of what is not read yet */
 	const struct fs_writer *writer;
+	struct trace *trace;
 	struct fs_inode rec; /* of the source */
-	struct buf data;
-	struct next_piece next;
+
+	/* Each piece has a fiber. They end in order. */
+	struct piece pieces[WINDOW];
+	struct fiber_group fibers;
+	struct fiber_cond turn;
+	uint64_t begun, ended; /* pieces */
+	bool has_missed;       /* a piece has come too early, and so will all that are in flight */
+	uint64_t done;	       /* bytes before the first failure */
+	int err;
 };
 
 /* One that ends with the source's stripe, and the target's blocks where it can. */
@@ -36,7 +46,16 @@ static void advance(struct copy *c, uint64_t n)
 	c->offset += n;
 	c->to_offset += n;
 	c->left -= n;
-	c->done += n;
+}
+
+/* Until at most @count pieces are in flight. */
+static int await_pieces(struct copy *c, uint32_t count)
+{
+	while (!c->err && c->begun - c->ended > (c->has_missed ? 0 : count))
+		if (fiber_cond_wait(&c->turn, FIBER_NO_DEADLINE) == ERR_INTERRUPTED)
+			return ERR_INTERRUPTED;
+	c->has_missed = false;
+	return c->err;
 }
 
 /* *hole: how many bytes from here on are in no block, of those that are wanted and there are.
@@ -70,86 +89,90 @@ static int hole_here(struct copy *c, uint64_t *hole)
 static int copy_hole(struct copy *c, uint64_t n)
 {
 	struct fs_file *to = c->to;
-	int err = fs__zero(to, c->epoch, FS_FALLOC_ZERO_RANGE, c->to_offset, c->to_offset + n,
-			   c->writer);
+	int err = await_pieces(c, 0);
 
-	if (!err)
+	if (err)
+		return err;
+	err = fs__zero(to, c->epoch, FS_FALLOC_ZERO_RANGE, c->to_offset, c->to_offset + n, c->writer);
+	if (!err) {
 		advance(c, n);
+		c->done += n;
+	}
 	return fs__file_leave(to, err);
 }
 
-static void read_next(void *arg)
+static int write_piece(const struct piece *p, bool overlaps)
 {
-	struct copy *c = arg;
-	struct next_piece *p = &c->next;
+	const struct copy *c = p->copy;
+	struct fs_write_how how = {
+		.sparse = true, .if_at_end = overlaps, .overlaps = overlaps, .writer = c->writer};
 
-	buf_reset(&p->data);
-	if (fs__read_stripe(c->from->fs, c->from->node->ino, &p->rec, p->offset, p->len, &p->data) != 0)
-		p->len = 0;
+	return fs__write_since(c->to, c->epoch, p->to_offset, buf_slice(&p->data), &how, nullptr);
 }
 
-/* Within one file, each write would make the next piece stale. In a sparse one, it may be a hole. */
-static void read_ahead(struct copy *c)
+static void piece_main(void *arg)
 {
-	struct copy then = *c;
+	struct piece *p = arg;
+	struct copy *c = p->copy;
+	int err = ERR_CONDITION;
 
-	advance(&then, c->data.len);
-	c->next.offset = then.offset;
-	c->next.len = c->from->node == c->to->node || c->rec.holes ? 0 : piece_len(&then);
-	c->next.rec = c->rec;
-	if (c->next.len > 0 &&
-	    fiber_group_start(&c->next.reader, c->from->fs->b.fibers, read_next, c) != 0)
-		c->next.len = 0;
-}
-
-/* c->rec is newer than the last write. So a piece that fits it is as good as one that is read now. */
-static int read_piece(struct copy *c, size_t len)
-{
-	struct next_piece *p = &c->next;
-	bool fits = p->len == len && p->offset == c->offset && p->rec.data_id == c->rec.data_id &&
-		    p->rec.data_version == c->rec.data_version && c->epoch == c->from->fs->epoch;
-
-	p->len = 0;
-	if (fits) {
-		buf_move(&c->data, &p->data);
-		return 0;
+	fiber_set_trace(c->trace);
+	if (p->overlaps) {
+		err = write_piece(p, true);
+		c->has_missed |= err == ERR_CONDITION;
 	}
-	buf_reset(&c->data);
-	return fs__read_stripe(c->from->fs, c->from->node->ino, &c->rec, c->offset, len, &c->data);
+	while (c->ended != p->number)
+		fiber_cond_wait_uninterruptible(&c->turn);
+	if (err == ERR_CONDITION && !c->err)
+		err = fiber_interrupted() ? ERR_INTERRUPTED : write_piece(p, false);
+	if (!c->err || err == ERR_LOCK_LOST) /* which is told only once */
+		c->err = err;
+	if (!c->err)
+		c->done += p->data.len;
+	c->ended++;
+	fiber_cond_broadcast(&c->turn);
 }
 
+/* Only pieces that extend the target overlap. Not the first, which may give it a new data id. */
 static int copy_data(struct copy *c, bool *end)
 {
+	struct piece *p = &c->pieces[c->begun % WINDOW];
 	size_t n = piece_len(c);
-	struct fs_write_how how = {.sparse = true, .writer = c->writer};
-	uint64_t at;
-	int err = read_piece(c, n);
+	int err;
 
-	*end = !err && c->data.len < n;
+	buf_reset(&p->data);
+	err = fs__read_stripe(c->from->fs, c->from->node->ino, &c->rec, c->offset, n, &p->data);
+	*end = p->data.len < n;
 	if (!err)
 		err = fs_file_lost_lock(c->from); /* it was read without the lock, perhaps */
-	if (!err && !*end)
-		read_ahead(c);
-	if (!err && c->data.len > 0)
-		err = fs__write_since(c->to, c->epoch, c->to_offset, buf_slice(&c->data), &how, &at);
-	if (err)
-		fiber_group_interrupt(&c->next.reader);
-	fiber_group_join_forwarding(&c->next.reader);
 	if (!err)
-		advance(c, c->data.len);
+		err = await_pieces(c, c->ended > 0 ? WINDOW : 0);
+	if (err || p->data.len == 0)
+		return err;
+	p->copy = c;
+	p->number = c->begun;
+	p->to_offset = c->to_offset;
+	p->overlaps = c->begun > c->ended && c->to->node->seen.size <= c->to_offset;
+	err = fiber_group_start(&c->fibers, c->to->fs->b.fibers, piece_main, p);
+	if (!err) {
+		c->begun++;
+		advance(c, p->data.len);
+	}
 	return err;
 }
 
 static int copy_all(struct copy *c)
 {
+	/* Within one file, a write would make the read beside it begin again. */
+	uint32_t beside_read = c->from->node == c->to->node ? 0 : WINDOW - 1;
 	uint64_t hole;
 	bool end = false;
 	int err = 0;
 
 	while (!err && !end && c->left > 0) {
-		if (fiber_interrupted())
-			return ERR_INTERRUPTED;
-		err = hole_here(c, &hole);
+		err = fiber_interrupted() ? ERR_INTERRUPTED : await_pieces(c, beside_read);
+		if (!err)
+			err = hole_here(c, &hole);
 		if (!err)
 			err = fs_file_lost_lock(c->from);
 		if (!err && hole > 0)
@@ -158,7 +181,10 @@ static int copy_all(struct copy *c)
 			err = copy_data(c, &end);
 		end |= c->to->fs->handover.expected;
 	}
-	return err;
+	fiber_group_join_forwarding(&c->fibers);
+	for (uint32_t i = 0; i < WINDOW; i++)
+		buf_release(&c->pieces[i].data);
+	return c->err && err != ERR_LOCK_LOST ? c->err : err;
 }
 
 /* The kernel refuses O_APPEND. Only it knows whether fcntl has cleared that flag since the open. */
@@ -199,7 +225,8 @@ int fs_copy_range(struct fs_file *from, uint64_t offset, struct fs_file *to, uin
 			 .offset = offset,
 			 .to_offset = to_offset,
 			 .left = len,
-			 .writer = w};
+			 .writer = w,
+			 .trace = fiber_trace(fiber_self())};
 	int err;
 
 	err = check(&c);
@@ -215,8 +242,6 @@ int fs_copy_range(struct fs_file *from, uint64_t offset, struct fs_file *to, uin
 		err = clamp(&c);
 	if (!err)
 		err = copy_all(&c);
-	buf_release(&c.data);
-	buf_release(&c.next.data);
 	if (!err || c.done > 0)
 		err = err == ERR_LOCK_LOST ? err : fs_file_lost_lock(from);
 	if (c.done > 0)

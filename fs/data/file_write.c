@@ -242,7 +242,7 @@ static int try_write(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 	if (!x.keeps_capability)
 		fs__add_capability_kill(op, n->ino, &n->seen);
 	x.kills = fs__add_setid_kill(op, n->ino, &n->seen, how->writer, &x.perm);
-	x.gap |= add_gap(op, n, offset, how->append);
+	x.gap |= !how->if_at_end && add_gap(op, n, offset, how->append);
 	if (how->append && !how->within)
 		x.turn = fs__turn_add(op, n);
 	if (how->continues && fs__has_turns(op->fs))
@@ -283,7 +283,7 @@ static int try_piece(struct fs_op *op, struct fs_node *n, uint64_t offset, struc
 {
 	if (offset > fs__write_end_max(op->fs) || data->len > fs__write_end_max(op->fs) - offset)
 		return ERR_FILE_TOO_BIG;
-	if (how->if_at_end && n->seen.size != offset)
+	if (how->if_at_end && n->seen.size != offset && !(how->overlaps && op->conflicts == 0))
 		return ERR_CONDITION;
 	if (how->within) {
 		int err = cut_at_end(op->fs, n, offset, data);

@@ -41,7 +41,7 @@ int fs_recover(struct fs *fs, struct msg *m);
 
 #define FS_SAVED_VERSION 1u /* a successor reads this one and all earlier ones */
 
-/* While @expected, fs_copy_range returns after each piece. Never blocks. */
+/* While @expected, fs_copy_range begins no further piece. Never blocks. */
 void fs_expect_pause(struct fs *fs, bool expected);
 /* Stores pending changes, releases claims and leases, and keeps further writes waiting. Only reads,
  * fs_keep and lock waits may be running. After an error it is not paused. ERR_TIMEOUT after @wait_ns,

@@ -1,4 +1,4 @@
-/* Another mount changes the source between two steps of a copy. */
+/* Copies whose steps meet changes of the source, delays and refusals. */
 #include "tests/lib/fs_case.h"
 
 #define SOURCE_SIZE (3 * (uint64_t)BLOCK_SIZE)
@@ -61,69 +61,99 @@ FSC_CASE(a_truncated_source_is_no_hole)
 	}
 }
 
-/* ---- reading ahead ---- */
+/* ---- the window ---- */
 
-#define PIECES 3u
+#define PIECES 12u
 
-static unsigned pieces_read, pieces_written, read_ahead;
-static bool overwrites;
+static unsigned sent, held, held_max;
+static unsigned late_piece, refused_piece; /* counted from 1; 0: none */
 
-static void write_piece(uint64_t piece, uint8_t byte)
+/* Each write takes a millisecond to arrive, and the late one ten. */
+static void delay_pieces(struct fsx *x, const struct txn_mini *t)
 {
-	static uint8_t bytes[WRITE_SIZE_MAX];
-	struct fs_file *f = fsc_open(other, source, FS_O_WRITE);
+	unsigned piece;
 
-	memset(bytes, byte, sizeof(bytes));
-	fsc_write(f, piece * WRITE_SIZE_MAX, slice_of(bytes, sizeof(bytes)));
-	fs_file_close(f);
-}
-
-/* The second piece changes after it has been read, and before the first one is written. */
-static void watch_pieces(struct fsx *x, const struct txn_mini *t)
-{
-	pieces_read += t->read_count >= WRITE_SIZE_MAX / BLOCK_SIZE;
 	if (t->mut_count < WRITE_SIZE_MAX / BLOCK_SIZE)
 		return;
+	piece = ++sent;
+	held_max = ++held > held_max ? held : held_max;
 	x->in_before = false;
-	CHECK_OK(fiber_sleep(NS_PER_MS));
+	CHECK_OK(fiber_sleep((piece == late_piece ? 10 : 1) * NS_PER_MS));
 	x->in_before = true;
-	read_ahead += pieces_read > ++pieces_written;
-	if (overwrites && pieces_written == 1)
-		write_piece(1, 'n');
+	held--;
+	x->full = piece == refused_piece;
 }
 
-FSC_CASE(the_next_piece_is_read_during_a_write_and_is_never_stale)
+/* Returns the pieces that it has copied, which must be all that the target has. */
+static uint64_t copy_pieces(struct fsx_mount *m, unsigned late, unsigned refused)
 {
-	struct fs_file *to = fsc_open(m, fsc_file(m, FS_ROOT_INO, "to", ""), FS_O_READ | FS_O_WRITE);
+	static uint8_t bytes[WRITE_SIZE_MAX];
+	fs_ino target = fsc_file(m, FS_ROOT_INO, "to", "");
+	struct fs_file *to = fsc_open(m, target, FS_O_READ | FS_O_WRITE);
+	struct fs_file *from = fsc_open(m, fsc_file(m, FS_ROOT_INO, "from", ""), FS_O_READ | FS_O_WRITE);
 	struct buf got = BUF_INIT;
-	struct fs_file *from;
 	uint64_t copied = 0;
 
-	other = fsx_mount(m->x);
-	source = fsc_file(other, FS_ROOT_INO, "from", "");
-	for (unsigned piece = 0; piece < PIECES; piece++)
-		write_piece(piece, 'o');
-	from = fsc_open(m, source, FS_O_READ);
-	for (int round = 0; round < 2; round++) {
-		overwrites = round == 1;
-		pieces_read = pieces_written = read_ahead = 0;
-		m->x->before = watch_pieces;
-		CHECK_OK(fs_copy_range(from, 0, to, 0, UINT32_MAX, NULL, &copied));
-		m->x->before = NULL;
-		CHECK_U64_EQ(copied, (uint64_t)PIECES * WRITE_SIZE_MAX);
-		CHECK_U64_EQ(pieces_read, PIECES + overwrites);
-		CHECK_TRUE(read_ahead >= PIECES - 1);
+	for (uint64_t i = 0; i < PIECES; i++)
+		fsc_write(from, i * sizeof(bytes),
+			  slice_of(memset(bytes, 'a' + (int)i, sizeof(bytes)), sizeof(bytes)));
+	sent = held_max = 0;
+	late_piece = late;
+	refused_piece = refused;
+	m->x->before = delay_pieces;
+	CHECK_OK(fs_copy_range(from, 0, to, 0, UINT32_MAX, NULL, &copied));
+	m->x->before = NULL;
+	m->x->full = false;
+	CHECK_U64_EQ(fsc_attr(m, target).size, copied);
+	CHECK_U64_EQ(fsc_attr(m, target).blocks, copied / 512);
+	for (uint64_t i = 0; i < copied / sizeof(bytes); i++) {
 		buf_reset(&got);
-		CHECK_OK(fs_read_noatime(to, WRITE_SIZE_MAX, 1, &got));
-		CHECK_SLICE_EQ(buf_slice(&got), slice_str(overwrites ? "n" : "o"));
+		CHECK_OK(fs_read_noatime(to, i * sizeof(bytes), sizeof(bytes), &got));
+		CHECK_SLICE_EQ(buf_slice(&got),
+			       slice_of(memset(bytes, 'a' + (int)i, sizeof(bytes)), sizeof(bytes)));
 	}
 	buf_release(&got);
 	fs_file_close(from);
 	fs_file_close(to);
+	return copied / sizeof(bytes);
+}
+
+FSC_CASE(four_pieces_are_in_flight)
+{
+	CHECK_U64_EQ(copy_pieces(m, 0, 0), PIECES);
+	CHECK_U64_EQ(held_max, 4);
+	CHECK_U64_EQ(sent, PIECES);
+}
+
+FSC_CASE(only_the_pieces_behind_a_late_one_are_sent_again)
+{
+	CHECK_U64_EQ(copy_pieces(m, 3, 0), PIECES);
+	CHECK_TRUE(sent > PIECES && sent <= PIECES + 3);
+}
+
+FSC_CASE(no_piece_is_stored_behind_a_refused_one)
+{
+	CHECK_U64_EQ(copy_pieces(m, 0, 3), 2);
+}
+
+FSC_CASE(pieces_in_any_order_and_under_faults_leave_no_gap)
+{
+	for (unsigned round = 0; round < 10; round++) {
+		m->x->delay_ns = 3 * NS_PER_MS;
+		m->x->no_timeouts = true;
+		m->x->fault_percent = 10;
+		CHECK_U64_EQ(copy_pieces(m, 0, 0), PIECES);
+		m->x->fault_percent = 0;
+		CHECK_OK(fs_unlink(m->fs, FS_ROOT_INO, slice_str("to")));
+		CHECK_OK(fs_unlink(m->fs, FS_ROOT_INO, slice_str("from")));
+	}
 }
 
 static const struct check_test tests[] = {
-	CHECK_TEST(the_next_piece_is_read_during_a_write_and_is_never_stale),
+	CHECK_TEST(pieces_in_any_order_and_under_faults_leave_no_gap),
+	CHECK_TEST(four_pieces_are_in_flight),
+	CHECK_TEST(only_the_pieces_behind_a_late_one_are_sent_again),
+	CHECK_TEST(no_piece_is_stored_behind_a_refused_one),
 	CHECK_TEST(a_truncated_source_is_no_hole),
 };
 CHECK_MAIN(tests)

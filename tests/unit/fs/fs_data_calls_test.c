@@ -626,7 +626,7 @@ FSC_CASE(an_interrupt_ends_it_with_what_is_done)
 	copy_fiber(&stopping);
 	m->x->before = NULL;
 	CHECK_OK(stopping.err);
-	CHECK_TRUE(stopping.n >= 2 * MIB && stopping.n <= 3 * MIB);
+	CHECK_TRUE(stopping.n >= 2 * MIB && stopping.n <= 6 * MIB);
 	CHECK_U64_EQ(fsc_attr(m, b).size, stopping.n);
 	fs_file_close(f);
 	fs_file_close(g);

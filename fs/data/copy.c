@@ -30,6 +30,7 @@ struct copy {
 	uint64_t begun, ended; /* pieces */
 	bool has_missed;       /* a piece has come too early, and so will all that are in flight */
 	uint64_t done;	       /* bytes before the first failure */
+	bool is_interrupted;
 	int err;
 };
 
@@ -117,14 +118,14 @@ static void piece_main(void *arg)
 	int err = ERR_CONDITION;
 
 	fiber_set_trace(c->trace);
-	if (p->overlaps) {
+	if (p->overlaps && !c->is_interrupted) {
 		err = write_piece(p, true);
 		c->has_missed |= err == ERR_CONDITION;
 	}
 	while (c->ended != p->number)
 		fiber_cond_wait_uninterruptible(&c->turn);
 	if (err == ERR_CONDITION && !c->err)
-		err = fiber_interrupted() ? ERR_INTERRUPTED : write_piece(p, false);
+		err = c->is_interrupted ? ERR_INTERRUPTED : write_piece(p, false);
 	if (!c->err || err == ERR_LOCK_LOST) /* which is told only once */
 		c->err = err;
 	if (!c->err)
@@ -152,13 +153,28 @@ static int copy_data(struct copy *c, bool *end)
 	p->copy = c;
 	p->number = c->begun;
 	p->to_offset = c->to_offset;
-	p->overlaps = c->begun > c->ended && c->to->node->seen.size <= c->to_offset;
+	p->overlaps = c->begun > c->ended && c->to->node->seen.size < c->to_offset;
 	err = fiber_group_start(&c->fibers, c->to->fs->b.fibers, piece_main, p);
 	if (!err) {
 		c->begun++;
 		advance(c, p->data.len);
 	}
 	return err;
+}
+
+/* Each interrupt goes on to the pieces, because a write may use one up. */
+static void join_pieces(struct copy *c)
+{
+	while (c->begun > c->ended) {
+		if (fiber_cond_wait(&c->turn, FIBER_NO_DEADLINE) != ERR_INTERRUPTED)
+			continue;
+		fiber_interrupt_clear();
+		c->is_interrupted = true;
+		fiber_group_interrupt(&c->fibers);
+	}
+	fiber_group_join(&c->fibers);
+	if (c->is_interrupted)
+		fiber_interrupt(fiber_self());
 }
 
 static int copy_all(struct copy *c)
@@ -181,7 +197,7 @@ static int copy_all(struct copy *c)
 			err = copy_data(c, &end);
 		end |= c->to->fs->handover.expected;
 	}
-	fiber_group_join_forwarding(&c->fibers);
+	join_pieces(c);
 	for (uint32_t i = 0; i < WINDOW; i++)
 		buf_release(&c->pieces[i].data);
 	return c->err && err != ERR_LOCK_LOST ? c->err : err;
@@ -213,7 +229,10 @@ static int clamp(struct copy *c)
 	if (c->from->node == c->to->node && c->offset < c->to_offset + c->left &&
 	    c->to_offset < c->offset + c->left)
 		return ERR_INVAL;
-	return 0;
+	if (c->left <= WRITE_SIZE_MAX)
+		return 0;
+	/* copy_data needs the target's true end. */
+	return fs__inode_get(c->to->fs, c->to->node->ino, &(struct fs_inode){0});
 }
 
 int fs_copy_range(struct fs_file *from, uint64_t offset, struct fs_file *to, uint64_t to_offset,

@@ -46,7 +46,7 @@ test_it_survives_the_death_of_all_nodes() {
 		perl -e 'rename shift, shift or die "$!\n"; kill KILL => @ARGV' "$from/f" "$to/f" "${pids[@]}"
 		for pid in "${pids[@]}"; do until_true 10 gone "$pid"; done
 		restart_nodes
-		is "$(cat "$to/f")" data
+		[ "$(cat "$to/f")" = data ]
 		[ ! -e "$from/f" ]
 		read -r from to <<<"$to $from"
 	done

@@ -66,6 +66,8 @@ FSC_CASE(a_truncated_source_is_no_hole)
 #define PIECES 12u
 
 static unsigned sent, held, held_max;
+static fs_ino target;
+static uint64_t target_size, size_when_late; /* before the copy; when the late piece arrives */
 static unsigned late_piece, refused_piece; /* counted from 1; 0: none */
 
 /* Each write takes a millisecond to arrive, and the late one ten. */
@@ -81,6 +83,8 @@ static void delay_pieces(struct fsx *x, const struct txn_mini *t)
 	CHECK_OK(fiber_sleep((piece == late_piece ? 10 : 1) * NS_PER_MS));
 	x->in_before = true;
 	held--;
+	if (piece == late_piece)
+		size_when_late = fsc_attr(other, target).size;
 	x->full = piece == refused_piece;
 }
 
@@ -88,15 +92,18 @@ static void delay_pieces(struct fsx *x, const struct txn_mini *t)
 static uint64_t copy_pieces(struct fsx_mount *m, unsigned late, unsigned refused)
 {
 	static uint8_t bytes[WRITE_SIZE_MAX];
-	fs_ino target = fsc_file(m, FS_ROOT_INO, "to", "");
-	struct fs_file *to = fsc_open(m, target, FS_O_READ | FS_O_WRITE);
+	struct fs_file *to = fsc_open(m, fsc_file(m, FS_ROOT_INO, "to", ""), FS_O_READ | FS_O_WRITE);
 	struct fs_file *from = fsc_open(m, fsc_file(m, FS_ROOT_INO, "from", ""), FS_O_READ | FS_O_WRITE);
 	struct buf got = BUF_INIT;
 	uint64_t copied = 0;
 
+	other = m;
+	target = fs_file_ino(to);
 	for (uint64_t i = 0; i < PIECES; i++)
 		fsc_write(from, i * sizeof(bytes),
 			  slice_of(memset(bytes, 'a' + (int)i, sizeof(bytes)), sizeof(bytes)));
+	CHECK_OK(fs_setattr(m->fs, target, FS_SET_SIZE, &(struct fs_attr){.size = target_size},
+			    &(struct fs_attr){0}));
 	sent = held_max = 0;
 	late_piece = late;
 	refused_piece = refused;
@@ -136,6 +143,14 @@ FSC_CASE(no_piece_is_stored_behind_a_refused_one)
 	CHECK_U64_EQ(copy_pieces(m, 0, 3), 2);
 }
 
+FSC_CASE(an_end_that_was_there_before_lets_no_piece_overtake)
+{
+	target_size = 3 * WRITE_SIZE_MAX;
+	CHECK_U64_EQ(copy_pieces(m, 2, 0), PIECES);
+	CHECK_U64_EQ(size_when_late, target_size);
+	target_size = 0;
+}
+
 FSC_CASE(pieces_in_any_order_and_under_faults_leave_no_gap)
 {
 	for (unsigned round = 0; round < 10; round++) {
@@ -151,6 +166,7 @@ FSC_CASE(pieces_in_any_order_and_under_faults_leave_no_gap)
 
 static const struct check_test tests[] = {
 	CHECK_TEST(pieces_in_any_order_and_under_faults_leave_no_gap),
+	CHECK_TEST(an_end_that_was_there_before_lets_no_piece_overtake),
 	CHECK_TEST(four_pieces_are_in_flight),
 	CHECK_TEST(only_the_pieces_behind_a_late_one_are_sent_again),
 	CHECK_TEST(no_piece_is_stored_behind_a_refused_one),

@@ -221,7 +221,7 @@ static int settled_status(void)
 	return status;
 }
 
-/* While outcomes are held back, each part of a series of renames hands its locks straight to the next. */
+/* If outcomes are held back, each of a series of renames hands its locks straight to the next. */
 static void a_settled_read_waits_and_hurries_outcomes(void)
 {
 	struct txn_id id;

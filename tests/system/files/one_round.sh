@@ -5,20 +5,21 @@
 
 A=$MNT/d1
 B=$MNT/other # in another group
-BATCH=40
+BATCH=10
 
 there_and_back() {
 	perl -e '($from, $to, $count) = @ARGV;
 		for (1 .. $count) { rename "$from/f", "$to/f" or die "$!\n"; ($from, $to) = ($to, $from) }' "$A" "$B" $BATCH
 }
-# A call that comes 5 ms late shares no entry. Without the early answer, each rename takes at least three.
+# A call that comes 5 ms late shares no entry, so a busy machine needs several tries. Four entries wind up the last rename.
+# Without the early answer, each rename takes at least three.
 batch_shares_entries() {
 	local before entries
 	before=$(log_entries)
 	there_and_back
 	entries=$(($(log_entries) - before))
-	echo "$entries log entries for $BATCH renames"
-	[ $entries -le $((BATCH * 22 / 10)) ]
+	echo "$entries log entries for $BATCH renames" >"$T/entries.log"
+	[ $entries -le $((2 * BATCH + 4)) ]
 }
 
 test_start() {

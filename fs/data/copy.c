@@ -23,7 +23,7 @@ struct copy {
 	struct trace *trace;
 	struct fs_inode rec; /* of the source */
 
-	/* Each piece has a fiber. They end in order. */
+	/* Each piece but the first has a fiber. They end in order. */
 	struct piece pieces[WINDOW];
 	struct fiber_group fibers;
 	struct fiber_cond turn;
@@ -134,7 +134,7 @@ static void piece_main(void *arg)
 	fiber_cond_broadcast(&c->turn);
 }
 
-/* Only pieces that extend the target overlap. Not the first, which may give it a new data id. */
+/* Only pieces that extend the target overlap. The first runs alone: it may give it a new data id. */
 static int copy_data(struct copy *c, bool *end)
 {
 	struct piece *p = &c->pieces[c->begun % WINDOW];
@@ -147,19 +147,20 @@ static int copy_data(struct copy *c, bool *end)
 	if (!err)
 		err = fs_file_lost_lock(c->from); /* it was read without the lock, perhaps */
 	if (!err)
-		err = await_pieces(c, c->ended > 0 ? WINDOW : 0);
+		err = await_pieces(c, WINDOW);
 	if (err || p->data.len == 0)
 		return err;
 	p->copy = c;
 	p->number = c->begun;
 	p->to_offset = c->to_offset;
 	p->overlaps = c->begun > c->ended && c->to->node->seen.size < c->to_offset;
-	err = fiber_group_start(&c->fibers, c->to->fs->b.fibers, piece_main, p);
-	if (!err) {
-		c->begun++;
-		advance(c, p->data.len);
-	}
-	return err;
+	if (p->number > 0 && fiber_group_start(&c->fibers, c->to->fs->b.fibers, piece_main, p) != 0)
+		return ERR_NOMEM;
+	c->begun++;
+	advance(c, p->data.len);
+	if (p->number == 0)
+		piece_main(p);
+	return 0;
 }
 
 /* Each interrupt goes on to the pieces, because a write may use one up. */

@@ -134,7 +134,7 @@ static void piece_main(void *arg)
 	fiber_cond_broadcast(&c->turn);
 }
 
-/* Only pieces that extend the target overlap. The first runs alone: it may give it a new data id. */
+/* Only pieces that extend the target overlap. The first runs alone, as it may renew the data id. */
 static int copy_data(struct copy *c, bool *end)
 {
 	struct piece *p = &c->pieces[c->begun % WINDOW];

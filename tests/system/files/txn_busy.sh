@@ -33,7 +33,8 @@ writer_start() { # writer_start FILE
 	writer=$!
 	until_true 30 test -s "$OUT/lines"
 }
-AWAIT_WRITE='l=$(wc -l <"$OUT/lines"); until [ "$(wc -l <"$OUT/lines")" -gt $((l + 1)) ]; do sleep 0.01; done'
+AWAIT_WRITE='l=$(wc -l <"$OUT/lines"); end=$(($(date +%s) + 30))
+	until [ "$(wc -l <"$OUT/lines")" -gt $((l + 1)) ]; do [ "$(date +%s)" -lt $end ] || exit 99; sleep 0.01; done'
 writer_stop() { # writer_stop FILE: no write has failed, or is lost
 	: >"$OUT/stop"
 	wait "$writer"
